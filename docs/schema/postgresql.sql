@@ -168,6 +168,13 @@ CREATE TABLE breaker_window (
   CONSTRAINT breaker_window_pkey PRIMARY KEY (destination)
 ) WITH (fillfactor=50);
 
+CREATE TABLE dead_job_feed (
+  destination text NOT NULL,
+  subscribed_at bigint NOT NULL,
+  announced_until bigint NOT NULL,
+  CONSTRAINT dead_job_feed_pkey PRIMARY KEY (destination)
+);
+
 CREATE TABLE dead_letter (
   dead_letter bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
   seq bigint NOT NULL,
@@ -960,6 +967,16 @@ CREATE TABLE order_wakeup (
   CONSTRAINT order_wakeup_pkey PRIMARY KEY (wakeup)
 ) WITH (autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=1000);
 
+CREATE TABLE overdue_erasure (
+  tenant_digest text NOT NULL,
+  policy text NOT NULL,
+  kind text NOT NULL,
+  pause text NOT NULL,
+  size bigint NOT NULL,
+  since_at bigint NOT NULL,
+  CONSTRAINT overdue_erasure_pkey PRIMARY KEY (tenant_digest, policy, kind, pause)
+);
+
 CREATE TABLE parked_flow (
   flow bigint NOT NULL,
   route bigint NOT NULL,
@@ -1049,6 +1066,15 @@ CREATE TRIGGER policy_no_truncate BEFORE TRUNCATE ON policy
 
 CREATE TRIGGER policy_no_update BEFORE UPDATE ON policy
   FOR EACH ROW EXECUTE FUNCTION refuse('policy is insert-only');
+
+CREATE TABLE queue_stop (
+  queue text NOT NULL,
+  activity text NOT NULL,
+  reason text NOT NULL,
+  since_at bigint NOT NULL,
+  seen_at bigint NOT NULL,
+  CONSTRAINT queue_stop_pkey PRIMARY KEY (queue, activity)
+);
 
 CREATE TABLE receiver_duplicate (
   destination text NOT NULL,
@@ -1231,6 +1257,15 @@ CREATE TABLE retention_span (
   CONSTRAINT retention_span_unfinished_check CHECK (unfinished = ANY (ARRAY[0, 1]))
 );
 
+CREATE TABLE reuse_check (
+  policy text NOT NULL,
+  handler text NOT NULL,
+  first_seq bigint NOT NULL,
+  event text NOT NULL,
+  at bigint NOT NULL,
+  CONSTRAINT reuse_check_pkey PRIMARY KEY (policy, handler, first_seq, event)
+);
+
 CREATE TABLE schema_migration (
   version integer NOT NULL,
   name text NOT NULL,
@@ -1240,6 +1275,12 @@ CREATE TABLE schema_migration (
   CONSTRAINT schema_migration_pkey PRIMARY KEY (version)
 );
 
+CREATE TABLE services_in_use (
+  digest text NOT NULL,
+  seen_at bigint NOT NULL,
+  CONSTRAINT services_in_use_pkey PRIMARY KEY (digest)
+);
+
 CREATE TABLE stored_secret (
   destination_id text NOT NULL,
   number integer NOT NULL,
@@ -1247,10 +1288,51 @@ CREATE TABLE stored_secret (
   CONSTRAINT stored_secret_pkey PRIMARY KEY (destination_id, number)
 );
 
+CREATE TABLE stream_start (
+  ledger_id text NOT NULL,
+  stream text NOT NULL,
+  handler text NOT NULL,
+  CONSTRAINT stream_start_pkey PRIMARY KEY (ledger_id, stream, handler)
+);
+
 CREATE TABLE subscription (
   destination_id text NOT NULL,
   filter text NOT NULL,
   CONSTRAINT subscription_pkey PRIMARY KEY (destination_id, filter)
+);
+
+CREATE TABLE sweep_database (
+  policy text NOT NULL,
+  location text NOT NULL,
+  address text NOT NULL,
+  is_current boolean NOT NULL,
+  stored_at bigint NOT NULL,
+  CONSTRAINT sweep_database_pkey PRIMARY KEY (policy, location, address)
+);
+
+CREATE TABLE sweep_outcome (
+  policy text NOT NULL,
+  due_at bigint,
+  first_due_at bigint,
+  reviewed_at bigint NOT NULL,
+  CONSTRAINT sweep_outcome_pkey PRIMARY KEY (policy)
+);
+
+CREATE TABLE sweep_policy_time (
+  policy text NOT NULL,
+  event text NOT NULL,
+  at bigint NOT NULL,
+  CONSTRAINT sweep_policy_time_pkey PRIMARY KEY (policy, event)
+);
+
+CREATE TABLE sweep_problem (
+  policy text NOT NULL,
+  cause text NOT NULL,
+  summary text NOT NULL,
+  since_at bigint NOT NULL,
+  sweep text,
+  delivery text,
+  CONSTRAINT sweep_problem_pkey PRIMARY KEY (policy, cause)
 );
 
 CREATE TABLE tenant_erasure (

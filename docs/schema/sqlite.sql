@@ -145,6 +145,12 @@ CREATE TABLE breaker_window (
   failed      INTEGER NOT NULL
 , evidence TEXT, search_cursor TEXT, searched_seq INTEGER, search_at INTEGER, healthy_at INTEGER, overloaded_until INTEGER) STRICT, WITHOUT ROWID;
 
+CREATE TABLE dead_job_feed (
+  destination     TEXT    NOT NULL PRIMARY KEY,
+  subscribed_at   INTEGER NOT NULL,
+  announced_until INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE dead_letter (
   dead_letter    INTEGER NOT NULL PRIMARY KEY,
   seq            INTEGER NOT NULL,
@@ -851,6 +857,16 @@ CREATE TABLE order_wakeup (
   key_id INTEGER NOT NULL
 ) STRICT;
 
+CREATE TABLE overdue_erasure (
+  tenant_digest TEXT    NOT NULL,
+  policy        TEXT    NOT NULL,
+  kind          TEXT    NOT NULL,  -- records or jobs
+  pause         TEXT    NOT NULL,  -- the paused scope in words, or empty
+  size          INTEGER NOT NULL,
+  since_at      INTEGER NOT NULL,
+  PRIMARY KEY (tenant_digest, policy, kind, pause)
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE pause (
   pause     INTEGER NOT NULL PRIMARY KEY,
   kind      INTEGER NOT NULL CHECK (kind BETWEEN 0 AND 4),
@@ -914,6 +930,15 @@ BEGIN SELECT RAISE(ABORT, 'redrive: policy is insert-only'); END;
 CREATE TABLE purging (
   one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1)
 ) STRICT;
+
+CREATE TABLE queue_stop (
+  queue    TEXT    NOT NULL,  -- empty for a duty
+  activity TEXT    NOT NULL,
+  reason   TEXT    NOT NULL,
+  since_at INTEGER NOT NULL,
+  seen_at  INTEGER NOT NULL,
+  PRIMARY KEY (queue, activity)
+) STRICT, WITHOUT ROWID;
 
 CREATE TABLE receiver_duplicate (
   destination TEXT    NOT NULL PRIMARY KEY,
@@ -1096,6 +1121,15 @@ CREATE TABLE retention_span (
   cancelled_at INTEGER
 ) STRICT;
 
+CREATE TABLE reuse_check (
+  policy    TEXT    NOT NULL,
+  handler   TEXT    NOT NULL,
+  first_seq INTEGER NOT NULL,
+  event     TEXT    NOT NULL,  -- requested, started or done
+  at        INTEGER NOT NULL,
+  PRIMARY KEY (policy, handler, first_seq, event)
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE schema_migration (
   version    INTEGER NOT NULL PRIMARY KEY,
   name       TEXT    NOT NULL,
@@ -1104,6 +1138,11 @@ CREATE TABLE schema_migration (
   applied_at INTEGER NOT NULL
 ) STRICT;
 
+CREATE TABLE services_in_use (
+  digest  TEXT    NOT NULL PRIMARY KEY,
+  seen_at INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE stored_secret (
   destination_id TEXT    NOT NULL,
   number         INTEGER NOT NULL,
@@ -1111,10 +1150,50 @@ CREATE TABLE stored_secret (
   PRIMARY KEY (destination_id, number)
 ) STRICT, WITHOUT ROWID;
 
+CREATE TABLE stream_start (
+  ledger_id TEXT    NOT NULL,
+  stream    TEXT    NOT NULL,
+  handler   TEXT    NOT NULL,
+  PRIMARY KEY (ledger_id, stream, handler)
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE subscription (
   destination_id TEXT NOT NULL,
   filter         TEXT NOT NULL,
   PRIMARY KEY (destination_id, filter)
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE sweep_database (
+  policy     TEXT    NOT NULL,
+  location   TEXT    NOT NULL,  -- a URL, env:NAME, or empty for the ledger's own database
+  address    TEXT    NOT NULL,  -- of the ledger, in a process that stored a URL; empty in the row that can be current
+  is_current INTEGER NOT NULL,
+  stored_at  INTEGER NOT NULL,
+  PRIMARY KEY (policy, location, address)
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE sweep_outcome (
+  policy       TEXT    NOT NULL PRIMARY KEY,
+  due_at       INTEGER,  -- null if only a check has failed
+  first_due_at INTEGER,
+  reviewed_at  INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE sweep_policy_time (
+  policy TEXT    NOT NULL,
+  event  TEXT    NOT NULL,  -- see ledger/tables/policy_times.py
+  at     INTEGER NOT NULL,
+  PRIMARY KEY (policy, event)
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE sweep_problem (
+  policy   TEXT    NOT NULL,
+  cause    TEXT    NOT NULL,
+  summary  TEXT    NOT NULL,
+  since_at INTEGER NOT NULL,
+  sweep    TEXT,
+  delivery TEXT,
+  PRIMARY KEY (policy, cause)
 ) STRICT, WITHOUT ROWID;
 
 CREATE TABLE tenant_erasure (

@@ -415,7 +415,7 @@ def test_worker_without_the_handler_does_not_hide_another_workers_backlog(source
     with running_worker(app), Redrive(queues=queues) as other_application:
         until(lambda: app.ledger.read_sync(read_stops) and app.operations.workers())
         other_application.run(burst=True)
-        assert [stop.reason for stop in app.ledger.read_sync(read_stops).values()] == ["backlog"]
+        assert [stop.reason for stop in app.ledger.read_sync(read_stops)] == ["backlog"]
 
 
 @only("redis-stream")

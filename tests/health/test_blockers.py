@@ -27,7 +27,7 @@ from redrive.health.blockers.records import BlockerCode
 from redrive.health.metrics import parse_metrics
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_overdue
-from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
+from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, SweepProblem, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
 from redrive.operations.limits.scopes import scope_options
@@ -134,7 +134,11 @@ def keep_expired_archives(world):
 @case("rows_remain", "incident", 0, None, None, clears=False)
 def refuse_a_scheduled_sweep(world):
     install_a_policy(world)
-    update_outcome(world.app.ledger, "notes", lambda _, now: SweepOutcome("notes", now, None, "refused", now))
+    update_outcome(
+        world.app.ledger,
+        "notes",
+        lambda _, now: SweepOutcome("notes", now, problems=(SweepProblem("", "refused", now),)),
+    )
 
 
 @case("sweep_refused", "warning", 0, None, None, clears=False)
@@ -159,7 +163,7 @@ def observe_a_queue_without_a_consumer(world):
 @case("maintenance_failing", "incident", 0, None, None, clears=False)
 def fail_at_retention(world):
     def record(tx, now):
-        tx.run(sql("maintenance_set"), (f'queue stop ["", "retention", "failing", {now - 5 * MINUTE}]', now))
+        tx.many(sql("queue_stop_record"), [("", "retention", "failing", at) for at in (now - 5 * MINUTE, now)])
 
     world.app.ledger.transact_sync(record)
 

@@ -1,6 +1,5 @@
 """The ledger's part in a Redis stream's consumer group."""
 
-import json
 from collections.abc import Callable
 from functools import partial
 
@@ -15,7 +14,7 @@ from redrive.process.dry_run import current_dry_run
 
 def record_start(queue: QueueSettings, tx: Tx, now: int) -> None:
     """Record that the queue's handler has a position in its stream. Unlike the group, this survives a loss of Redis."""
-    tx.run(sql("maintenance_set"), (_start_record(tx, queue), now))
+    tx.run(sql("stream_start_record"), _start_key(tx, queue))
 
 
 async def set_up(queue: QueueSettings, broker: Broker, open_ledger: Callable[[], Ledger]) -> list[str]:
@@ -25,7 +24,7 @@ async def set_up(queue: QueueSettings, broker: Broker, open_ledger: Callable[[],
     except StartUndecided:
         if queue.start != "end" or not isinstance(broker, StreamBroker):
             raise
-        if open_ledger().read_sync(lambda tx: tx.rows(sql("maintenance_ran"), (_start_record(tx, queue),))):
+        if open_ledger().read_sync(lambda tx: tx.rows(sql("stream_started"), _start_key(tx, queue))):
             raise
     created = await broker.setup(skip_entries=True)
     if current_dry_run() is None:
@@ -33,5 +32,5 @@ async def set_up(queue: QueueSettings, broker: Broker, open_ledger: Callable[[],
     return created
 
 
-def _start_record(tx: Tx, queue: QueueSettings) -> str:
-    return "stream start " + json.dumps([read_ledger_id(tx), queue.queue, queue.consume])
+def _start_key(tx: Tx, queue: QueueSettings) -> tuple[str, str, str]:
+    return read_ledger_id(tx), queue.queue, queue.consume or ""

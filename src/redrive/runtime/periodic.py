@@ -95,7 +95,7 @@ def create_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
     candidates = (*_job_duties(app, host), *_ledger_duties(app, host))
     duties = [duty for duty in candidates if duty.kind.roles & host.roles]
-    failing = {stop.activity for stop in app.ledger.peek_sync(read_stops).values() if not stop.queue}
+    failing = {stop.activity for stop in app.ledger.peek_sync(read_stops) if not stop.queue}
     for duty in duties:
         if duty.kind is not DutyKind.IMPORTS:  # an import records its failures with its queue
             duty.failures = StopRecorder(app.ledger, "", duty.name, is_failing=duty.name in failing)

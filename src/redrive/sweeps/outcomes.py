@@ -95,7 +95,7 @@ class OutcomeTracker:
 
         def change(outcome: SweepOutcome, now: int) -> SweepOutcome | None:
             if outcome.due_at != due_at:  # another process has ended it, or has started a later sweep
-                return outcome if outcome.due_at or outcome.problem else None
+                return outcome if outcome.due_at or outcome.problems else None
             if is_complete:
                 return None
             problems, is_running = [], sweep is not None and sweep.admitted_at is not None

@@ -23,9 +23,6 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks.publish import is_json_type
 
 JOB_DEAD: Final = "redrive.job.dead"
-_ANNOUNCED_UNTIL: Final = "job deaths announced "
-"""Precedes a destination's ID in the name of a maintenance row, which exists while its service subscribes."""
-_SUBSCRIBED_AT: Final = "job deaths subscribed "
 _LATE_COMMIT_US: Final = 5 * MINUTE
 """Time by which a dead letter's commit may follow its date. Each run examines this period again."""
 _PAGE_SIZE: Final = 500
@@ -69,18 +66,17 @@ class _DeadJob(NamedTuple):
 
 def update_subscribers(tx: Tx, now: int) -> None:
     """Start or stop following each service's dead letters, after its declaration has been stored."""
-    followed = _read_times(tx, _SUBSCRIBED_AT)
+    followed = _read_starts(tx)
     for row in destinations.list_destinations(tx, NO_OWNER):
-        names = [prefix + row.destination_id for prefix in (_SUBSCRIBED_AT, _ANNOUNCED_UNTIL)]
         if row.removed or row.service is None or JOB_DEAD not in row.service.job_types:
-            tx.many(sql("maintenance_forget"), [(name,) for name in names])
+            tx.run(sql("job_deaths_unsubscribe"), (row.destination_id,))
         elif row.destination_id not in followed:
-            tx.many(sql("maintenance_set"), [(name, now) for name in names])
+            tx.run(sql("job_deaths_subscribe"), (row.destination_id, now))
 
 
 def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: threading.Event) -> bool:
     """Publish an event for each new dead letter of a subscribing service. Return whether there were any."""
-    if not ledger.peek_sync(lambda tx: _read_times(tx, _SUBSCRIBED_AT)):
+    if not ledger.peek_sync(_read_starts):
         return False
     started_at, starts = ledger.read_sync(lambda tx: (ledger_now(tx, ledger.estimate()), _read_starts(tx)))
     has_published = False
@@ -90,8 +86,8 @@ def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: thread
                 return has_published
             publish(JOB_DEAD, death.payload(), death.event_key, death.tenant, destination)
             has_published = True
-    rows = [(_ANNOUNCED_UNTIL + destination, started_at) for destination in starts]
-    ledger.transact_sync(lambda tx, now: tx.many(sql("maintenance_set"), rows))
+    rows = [(destination, started_at) for destination in starts]
+    ledger.transact_sync(lambda tx, now: tx.many(sql("job_deaths_announced"), rows))
     return has_published
 
 
@@ -108,17 +104,9 @@ def add_job_details(lease: Lease, body: bytes, tx: Tx) -> bytes:
     return b'%b,"message":%b,"data":%b}' % (body.rstrip().removesuffix(b"}"), json.dumps(message).encode(), data)
 
 
-def _read_times(tx: Tx, prefix: str) -> dict[str, int]:
-    return {name.removeprefix(prefix): at for name, at in tx.rows(sql("maintenance_jobs"), (f"{prefix}%",))}
-
-
 def _read_starts(tx: Tx) -> dict[str, int]:
     """Return, by destination, the time from which dead letters may lack an event."""
-    announced_until = _read_times(tx, _ANNOUNCED_UNTIL)
-    return {
-        destination: max(subscribed_at, announced_until.get(destination, 0) - _LATE_COMMIT_US)
-        for destination, subscribed_at in _read_times(tx, _SUBSCRIBED_AT).items()
-    }
+    return dict(tx.rows(sql("job_deaths_feeds"), (_LATE_COMMIT_US,)))
 
 
 def _find_unannounced(ledger: Ledger, destination: str, since_at: int) -> Iterator[_DeadJob]:

@@ -43,8 +43,6 @@ from redrive.webhooks.url import parse_url
 RENEW_S: Final = 10.0
 """Average seconds between a worker's reports of the table that it has."""
 _IN_USE_US: Final = 30 * SECOND
-_IN_USE: Final = "services in use "
-"""Precedes a table's digest in the name of a maintenance row."""
 _FORCE_COMMAND: Final = "redrive init --force-services"
 
 
@@ -200,23 +198,17 @@ class DeclaredServices:
         return ok(label, service.summary)
 
 
-def _read_reports(tx: Tx) -> dict[str, int]:
-    """Return when each table was last in use. Releases before 0.10.0 also stored when they applied it."""
-    return dict(tx.rows(sql("maintenance_jobs"), ("services %",)))
-
-
 def _tables_in_use(tx: Tx, now: int) -> set[str]:
-    recent = (name for name, at in _read_reports(tx).items() if now - at < _IN_USE_US)
-    return {name.removeprefix(_IN_USE) for name in recent if name.startswith(_IN_USE)}
+    return {digest for digest, seen_at in tx.rows(sql("services_in_use")) if now - seen_at < _IN_USE_US}
 
 
 def _record_use(tx: Tx, now: int, digest: str) -> None:
     """Report a table as in use, and delete the reports that have expired."""
-    expired = [(name,) for name, at in _read_reports(tx).items() if now - at >= _IN_USE_US]
+    expired = [(other,) for other, seen_at in tx.rows(sql("services_in_use")) if now - seen_at >= _IN_USE_US]
     if expired:
         tx.rows(sql("limit_scopes_lock"))  # two workers could otherwise delete and report in opposite orders
-        tx.many(sql("maintenance_forget"), expired)
-    tx.run(sql("maintenance_set"), (_IN_USE + digest, now))
+        tx.many(sql("services_use_delete"), expired)
+    tx.run(sql("services_use_record"), (digest, now))
 
 
 def _check_long_types(tx: Tx, row: DestinationRow, service: ServiceRules) -> Iterator[CheckResult]:

@@ -13,6 +13,7 @@ from tests.support.table_scan import read_tables
 from redrive import UNIQUE, DestinationSettings, EnvironmentMismatch, JobSpec, Redrive
 from redrive.domain.identity import to_text
 from redrive.ledger import opening
+from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_overdue
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.operations.adoption import steps
@@ -77,6 +78,27 @@ def test_destination_is_removed_although_an_earlier_one_had_its_name(rig, url):
         staging.adopt_ledger("development", reason="refresh", force=True)
         assert len(staging.destinations.list(removed=True)) == 2
         assert staging.destinations.add("crm", settings).enabled
+
+
+@pytest.mark.slow
+def test_copy_does_not_inherit_the_findings_of_the_originals_workers(rig, url):
+    def record(tx, now):
+        tx.many(sql("queue_stop_record"), [("orders", "consuming", "failing", at) for at in (1, now)])
+        tx.run(sql("reuse_check_set"), ("notes", "unlink", 0, "done", now))
+        tx.run(sql("services_use_record"), ("0959", now))
+
+    def blocker_codes(app):
+        return {blocker.code for blocker in app.insight.health().blockers} & {"not_consumed", "erasure_overdue"}
+
+    rig.app.ledger.transact_sync(record)
+    record_overdue(rig.app.ledger, "notes", [("acme", OverdueErasure("notes", "jobs", None, 3, 1))])
+    assert blocker_codes(rig.app) == {"not_consumed", "erasure_overdue"}
+    with Redrive(url, environment="staging") as staging:
+        staging.adopt_ledger("development", reason="refresh", force=True)
+        assert blocker_codes(staging) == set()
+    tables = read_tables(url)
+    assert not tables["reuse_check"]
+    assert not tables["services_in_use"]
 
 
 @pytest.mark.full

@@ -128,9 +128,7 @@ def survey_health(
             survey.add_unsent_jobs()
         if sources.has_halted_replays:
             survey.add_halted_replays()
-        survey.add_stopped_queues()
-        survey.add_remaining_rows()
-        survey.add_overdue_erasures()
+        survey.add_worker_findings(sources)
         survey.add_unreachable_batches()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
@@ -434,9 +432,18 @@ class _Survey:
             cause = Cause(BlockerCode.UNSENT, severity, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
+    def add_worker_findings(self, sources: unsent.UnsentSources) -> None:
+        """Add the problems that workers have recorded in the ledger, because a survey cannot see them itself."""
+        if sources.has_queue_stops:
+            self.add_stopped_queues()
+        if sources.has_sweep_problems:
+            self.add_remaining_rows()
+        if sources.has_overdue_erasures:
+            self.add_overdue_erasures()
+
     def add_stopped_queues(self) -> None:
         """Add the queues whose messages do not reach the ledger, and failing duties, for an hour after a report."""
-        for stop in read_stops(self._tx).values() if self._tenant is None else ():
+        for stop in read_stops(self._tx) if self._tenant is None else ():
             if stop.seen_at > self._now - HOUR and stop.seen_at - stop.since_at >= _MIN_QUEUE_STOP_US[stop.reason]:
                 scope, describe = CauseScope("handler", QUEUE_PREFIX + stop.queue), partial(wording.queue_stopped, stop)
                 since_at = stop.seen_at if stop.reason == "poison" else stop.since_at

@@ -4,6 +4,7 @@ import contextlib
 import os
 import socket
 from dataclasses import dataclass
+from typing import Final
 
 from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict
@@ -13,6 +14,21 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED, append_audit
 from redrive.ledger.tx import Tx
+
+_SET_BACK: Final = (
+    "maintenance_set_back",
+    "policy_times_set_back",
+    "sweep_outcomes_set_back",
+    "sweep_databases_set_back",
+    "reuse_checks_set_back",
+    "queue_stops_set_back",
+    "job_deaths_set_back",
+    "services_set_back",
+    "workers_set_back",
+    "deployments_set_back",
+    "limit_scopes_set_back",
+    "releases_set_back",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +69,8 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
         # The audit entry uses the old time, so that verification accepts all timestamps up to it.
         append_audit(tx, now, actor, CLOCK_REPAIRED, CLOCK, reason, str(now), str(host_now))
         tx.run(sql("clock_set"), (host_now,))
-        tx.run(sql("maintenance_set_back"), (host_now,))
-        tx.run(sql("workers_set_back"), (host_now,))
-        tx.run(sql("deployments_set_back"), (host_now,))
-        tx.run(sql("limit_scopes_set_back"), (host_now,))
-        tx.run(sql("releases_set_back"), (host_now,))
+        for statement in _SET_BACK:
+            tx.run(sql(statement), (host_now,))
         schedules.set_back(tx, host_now)
         tenant_schedules.set_back(tx, host_now)
         return ClockRepair(True, now, host_now)

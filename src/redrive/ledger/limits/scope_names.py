@@ -15,7 +15,7 @@ from redrive.domain.limits import EACH, Gate, GateKind
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.statements import ALL_ROWS, sql
-from redrive.ledger.tables import destinations
+from redrive.ledger.tables import destinations, policy_times
 from redrive.ledger.tx import Tx
 
 
@@ -148,7 +148,7 @@ def is_known_name(tx: Tx, scope: Gate) -> bool:
     if tx.rows(sql("limit_scope_seen"), (int(scope.kind), scope.name))[0][0]:
         return True
     if scope.kind is GateKind.DESTINATION:
-        return bool(tx.rows(sql("maintenance_ran"), (_policy_job(scope.name),)))
+        return policy_times.read_time(tx, scope.name, "registered") is not None
     return scope.kind is GateKind.HANDLER and scope.name in waiting_handlers(tx)
 
 
@@ -183,11 +183,7 @@ def pattern_error(tx: Tx, scope: Gate) -> InvalidInput | None:
 
 def register_policy(tx: Tx, now: int, policy: str) -> None:
     """Make a cleanup policy's name known as a destination, and lock that record until the transaction ends."""
-    tx.run(sql("maintenance_set"), (_policy_job(policy), now))
-
-
-def _policy_job(policy: str) -> str:
-    return f"cleanup policy {policy}"
+    policy_times.set_time(tx, policy, "registered", now)
 
 
 def is_job_destination(tx: Tx, name: str) -> bool:

@@ -1,27 +1,26 @@
 """Overdue archives and ``after_delete`` jobs, which workers count so that health reports need no swept database.
 
-An entry is a maintenance job, whose name has the counts of all tenants or of one. A tenant appears only as a digest.
+A tenant appears only as a digest.
 """
 
 import hashlib
-import json
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable
 from typing import Final, Literal, NamedTuple
 
 from redrive.domain.units import DAY, HOUR
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import policy_times
 from redrive.ledger.tx import Tx
 
-_PREFIX: Final = "overdue erasure "
 _REFRESH_US: Final = HOUR
 _EXPIRY_US: Final = 7 * DAY
 """A count that no worker has confirmed for this long is ignored, because its policy may have been forgotten."""
 
 
 class OverdueErasure(NamedTuple):
-    """Work of one policy that is late for the same reason. The order of the fields is a stored format."""
+    """Work of one policy that is late for the same reason."""
 
     policy: str
     kind: Literal["records", "jobs"]
@@ -33,51 +32,54 @@ class OverdueErasure(NamedTuple):
 
 def list_overdue(tx: Tx, now: int, tenant: str | None) -> list[OverdueErasure]:
     """Return the overdue work of one tenant, or the totals of all."""
-    entries = _entries(tx, _prefix(tenant))
-    return [_parse(job) for job, counted_at in entries.items() if counted_at > now - _EXPIRY_US]
+    if tenant is None:
+        rows = tx.rows(sql("overdue_totals"), (now - _EXPIRY_US,))
+    else:
+        rows = tx.rows(sql("overdue_of_tenant"), (now - _EXPIRY_US, _digest(tenant)))
+    return [OverdueErasure(*row) for row in rows]
 
 
 def record_overdue(ledger: Ledger, policy: str, by_tenant: Collection[tuple[str, OverdueErasure]]) -> None:
     """Replace a policy's counts. While its totals are unchanged, this writes only once an hour. Blocks."""
-    totals = {_job(None, total) for total in _totals([overdue for _, overdue in by_tenant])}
-    stale_at = ledger.estimate() - _REFRESH_US
+    totals = {total for _, total in _add_up(("", overdue) for _, overdue in by_tenant)}
 
-    def read(tx: Tx, prefix: str) -> dict[str, int]:
-        return {job: at for job, at in _entries(tx, prefix).items() if _parse(job).policy == policy}
+    def is_recorded(tx: Tx) -> bool:
+        stored = {OverdueErasure(*row) for row in tx.rows(sql("overdue_totals"), (0,)) if row[0] == policy}
+        if stored != totals:
+            return False
+        if not stored:
+            return True
+        counted_at = policy_times.read_time(tx, policy, "overdue_counted") or 0
+        return ledger.estimate() - counted_at < _REFRESH_US
 
     def update(tx: Tx, now: int) -> None:
-        tx.run(sql("maintenance_set"), (f"overdue count of {policy}", now))  # makes other workers wait
-        stored, jobs = read(tx, _PREFIX), totals | {_job(tenant, overdue) for tenant, overdue in by_tenant}
-        tx.many(sql("maintenance_forget"), [(job,) for job in stored.keys() - jobs])
-        tx.many(sql("maintenance_set"), [(job, now) for job in jobs if stored.get(job, stale_at) <= stale_at])
+        policy_times.set_time(tx, policy, "overdue_counted", now)  # makes other workers wait
+        stored = {(digest, OverdueErasure(*row)) for digest, *row in tx.rows(sql("overdue_of_policy"), (policy,))}
+        counts = _add_up((_digest(tenant), overdue) for tenant, overdue in by_tenant)
+        outdated = [(digest, policy, old.kind, old.pause or "") for digest, old in stored - counts]
+        tx.many(sql("overdue_delete"), sorted(outdated))  # in the order in which an erasure locks them
+        tx.many(sql("overdue_insert"), [(digest, *new) for digest, new in counts - stored])
 
-    stored_totals = ledger.peek_sync(lambda tx: read(tx, _prefix(None)))
-    if stored_totals.keys() != totals or any(at <= stale_at for at in stored_totals.values()):
+    if not ledger.peek_sync(is_recorded):
         ledger.transact_sync(update, "maintenance")
 
 
-def _totals(counts: Collection[OverdueErasure]) -> Iterator[OverdueErasure]:
+def erase_overdue(tx: Tx, tenant: str) -> None:
+    """Delete a tenant's counts. Workers count again any work that remains."""
+    tx.post(sql("overdue_erase"), (_digest(tenant),))
+
+
+def _add_up(counts: Iterable[tuple[str, OverdueErasure]]) -> set[tuple[str, OverdueErasure]]:
+    """Combine the counts that have the same owner and reason."""
     groups = defaultdict(list)
-    for overdue in counts:
-        groups[overdue.kind, overdue.pause].append(overdue)
-    for group in groups.values():
+    for owner, overdue in counts:
+        groups[owner, overdue.kind, overdue.pause].append(overdue)
+    sums = set()
+    for (owner, _, _), group in groups.items():
         size, since_at = sum(overdue.size for overdue in group), min(overdue.since_at for overdue in group)
-        yield group[0]._replace(size=size, since_at=since_at)
+        sums.add((owner, group[0]._replace(size=size, since_at=since_at)))
+    return sums
 
 
-def _prefix(tenant: str | None) -> str:
-    return f"{_PREFIX}{'total' if tenant is None else hashlib.sha256(tenant.encode()).hexdigest()[:32]} "
-
-
-def _job(tenant: str | None, overdue: OverdueErasure) -> str:
-    return _prefix(tenant) + json.dumps(overdue)
-
-
-def _parse(job: str) -> OverdueErasure:
-    return OverdueErasure(*json.loads(job.removeprefix(_PREFIX).partition(" ")[2]))
-
-
-def _entries(tx: Tx, prefix: str) -> dict[str, int]:
-    if prefix == _prefix(None):
-        return {job: at for job, at in tx.rows(sql("maintenance_health")) if job.startswith(prefix)}
-    return dict(tx.rows(sql("maintenance_jobs"), (f"{prefix}%",)))
+def _digest(tenant: str) -> str:
+    return hashlib.sha256(tenant.encode()).hexdigest()[:32]

@@ -1,6 +1,5 @@
 """The workers' records that messages stay in a broker or that a duty fails, which a health survey cannot see itself."""
 
-import json
 from contextlib import suppress
 from typing import Final, Literal, NamedTuple
 
@@ -11,7 +10,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 StopReason = Literal["failing", "no_worker", "paused", "backlog", "poison"]
-_PREFIX: Final = "queue stop "
 _RENEW_US: Final = 10 * SECOND
 
 
@@ -25,10 +23,9 @@ class QueueStop(NamedTuple):
     seen_at: int
 
 
-def read_stops(tx: Tx) -> dict[str, QueueStop]:
-    """Return the stops by the key of their ``maintenance`` row."""
-    rows = [(job, seen_at) for job, seen_at in tx.rows(sql("maintenance_health")) if job.startswith(_PREFIX)]
-    return {job: QueueStop._make([*json.loads(job.removeprefix(_PREFIX)), seen_at]) for job, seen_at in rows}
+def read_stops(tx: Tx) -> list[QueueStop]:
+    """Return the stops that no worker has ended."""
+    return [QueueStop(*row) for row in tx.rows(sql("queue_stops"))]
 
 
 class StopRecorder:
@@ -53,10 +50,7 @@ class StopRecorder:
                 await self._ledger.transact(self._write, "maintenance")
 
     def _write(self, tx: Tx, now: int) -> None:
-        stops = {job: stop for job, stop in read_stops(tx).items() if (stop.queue, stop.activity) == self._subject}
-        for job in stops:
-            tx.run(sql("maintenance_forget"), (job,))
         if self._reason:
-            since_at = min([now, *(stop.since_at for stop in stops.values() if stop.reason == self._reason)])
-            job = _PREFIX + json.dumps([*self._subject, self._reason, since_at])
-            tx.run(sql("maintenance_set"), (job, now))
+            tx.run(sql("queue_stop_record"), (*self._subject, self._reason, now))
+        else:
+            tx.run(sql("queue_stop_end"), self._subject)

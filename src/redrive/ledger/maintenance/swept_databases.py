@@ -1,11 +1,10 @@
 """The databases of each cleanup policy that stores archives or jobs, so that these outlive the policy.
 
-An entry is a maintenance job, whose name contains the policy and its ``database`` setting without credentials. One kind
-of entry has the current database. The other has every database that the policy has used, with an address of the ledger
-at the time, by which a copy of the ledger is recognised.
+A database is stored as the policy's ``database`` setting without credentials. A URL also has the addresses of the
+ledger at the time, by which a copy of the ledger is recognised.
 """
 
-import json
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -13,8 +12,6 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-_CURRENT: Final = "archives of "
-_USED: Final = "archives at "
 _MAX_ADDRESSES: Final = 100
 """Number of addresses that are kept for one database. Each container with a local ledger has its own."""
 
@@ -30,14 +27,6 @@ class StoredDatabase(NamedTuple):
     """The ledger's addresses in the processes that stored a URL. Earlier releases stored none."""
 
 
-class _LocationEntry(NamedTuple):
-    job: str
-    stored_at: int
-    policy: str
-    location: str | None
-    address: str = ""
-
-
 def is_url(location: str | None) -> bool:
     """Return whether a location means the same database in every environment."""
     return location is not None and not location.startswith("env:")
@@ -50,17 +39,15 @@ def read_locations(ledger: Ledger) -> dict[str, str | None]:
 
 def read_databases(ledger: Ledger) -> list[StoredDatabase]:
     """Return the current and former databases of all policies. Blocks."""
-    entries_by_database: dict[tuple[str, str | None], list[_LocationEntry]] = {}
-    for entry in ledger.peek_sync(_entries):
-        entries_by_database.setdefault((entry.policy, entry.location), []).append(entry)
+    addresses: defaultdict[tuple[str, str | None], set[str]] = defaultdict(set)
+    current = set()
+    for policy, location, address, is_current in ledger.peek_sync(lambda tx: tx.rows(sql("sweep_databases"))):
+        addresses[policy, location].add(address)
+        if is_current:
+            current.add((policy, location))
     return [
-        StoredDatabase(
-            policy=policy,
-            location=location,
-            is_current=any(entry.job.startswith(_CURRENT) for entry in entries),
-            addresses=frozenset(entry.address for entry in entries if entry.address),
-        )
-        for (policy, location), entries in entries_by_database.items()
+        StoredDatabase(*database, is_current=database in current, addresses=frozenset(stored - {""}))
+        for database, stored in addresses.items()
     ]
 
 
@@ -69,46 +56,23 @@ def update_locations(ledger: Ledger, locations: Mapping[str, str | None], *, add
 
     ``address`` is where the caller has opened the ledger. A replaced database is kept as a former one.
     """
-    wanted = [job for policy, location in sorted(locations.items()) for job in _jobs(policy, location, address)]
+    databases = sorted(locations.items())
+    with_address = [(policy, location) for policy, location in databases if address and is_url(location)]
 
     def update(tx: Tx, now: int) -> None:
-        entries = _entries(tx)
-        for entry in entries:
-            if entry.job.startswith(_CURRENT) and entry.policy in locations and entry.job not in wanted:
-                tx.run(sql("maintenance_forget"), (entry.job,))
-                # An earlier release wrote no other entry.
-                tx.run(sql("maintenance_set"), (_USED + json.dumps([entry.policy, entry.location, ""]), now))
-        for database in locations.items():
-            used = [entry for entry in entries if entry.address and (entry.policy, entry.location) == database]
-            for entry in sorted(used, key=lambda entry: -entry.stored_at)[_MAX_ADDRESSES:]:
-                tx.run(sql("maintenance_forget"), (entry.job,))
-        for job in wanted:
-            tx.run(sql("maintenance_set"), (job, now))
+        tx.many(sql("sweep_databases_retire"), databases)
+        tx.many(sql("sweep_database_store"), [(*database, "", now) for database in databases])
+        tx.many(sql("sweep_database_trim"), [(*database, _MAX_ADDRESSES) for database in with_address])
+        tx.many(sql("sweep_database_store"), [(*database, address, now) for database in with_address])
 
-    stored = ledger.peek_sync(_entries) if locations else []
-    if set(wanted) - {entry.job for entry in stored}:
+    stored = read_databases(ledger) if locations else []
+    current = {(database.policy, database.location) for database in stored if database.is_current}
+    reached = {(database.policy, database.location) for database in stored if address in database.addresses}
+    if not (current.issuperset(databases) and reached.issuperset(with_address)):
         ledger.transact_sync(update, "maintenance")
 
 
 def forget_databases(ledger: Ledger, databases: Iterable[StoredDatabase]) -> None:
     """Delete some of the stored databases. Blocks."""
-    keys = {(database.policy, database.location) for database in databases}
-
-    def delete(tx: Tx, now: int) -> None:
-        for entry in _entries(tx):
-            if (entry.policy, entry.location) in keys:
-                tx.run(sql("maintenance_forget"), (entry.job,))
-
-    if keys:
-        ledger.transact_sync(delete, "maintenance")
-
-
-def _jobs(policy: str, location: str | None, address: str) -> list[str]:
-    """Return the names of the entries for a policy's current database."""
-    used = [_USED + json.dumps([policy, location, address])] if address and is_url(location) else []
-    return [_CURRENT + json.dumps([policy, location]), *used]
-
-
-def _entries(tx: Tx) -> list[_LocationEntry]:
-    rows = tx.rows(sql("maintenance_jobs"), ("archives __ [%",))
-    return [_LocationEntry(job, stored_at, *json.loads(job[job.index("[") :])) for job, stored_at in rows]
+    if keys := [(database.policy, database.location) for database in databases]:
+        ledger.transact_sync(lambda tx, now: tx.many(sql("sweep_database_delete"), keys), "maintenance")

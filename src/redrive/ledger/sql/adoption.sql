@@ -91,3 +91,15 @@ DELETE FROM {schema}.failure_snapshot
 -- name: adoption_stop_workers
 -- $1 now
 UPDATE {schema}.worker SET stopped_at = $1::bigint WHERE stopped_at IS NULL
+
+-- name: adoption_clear_queue_stops
+DELETE FROM {schema}.queue_stop
+
+-- name: adoption_clear_overdue_erasures
+DELETE FROM {schema}.overdue_erasure
+
+-- name: adoption_clear_reuse_checks
+DELETE FROM {schema}.reuse_check
+
+-- name: adoption_clear_services_in_use
+DELETE FROM {schema}.services_in_use

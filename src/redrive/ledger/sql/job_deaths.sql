@@ -1,5 +1,21 @@
 -- The dead letters that declared services are told about. See webhooks/job_deaths.py.
 
+-- name: job_deaths_feeds
+-- For each subscribing service, the time from which dead letters may lack an event. $1 time that is examined again
+SELECT destination, greatest(subscribed_at, announced_until - $1::bigint) FROM {schema}.dead_job_feed ORDER BY destination
+
+-- name: job_deaths_subscribe
+-- $1 destination $2 now
+INSERT INTO {schema}.dead_job_feed (destination, subscribed_at, announced_until) VALUES ($1::text, $2::bigint, $2::bigint)
+ON CONFLICT DO NOTHING
+
+-- name: job_deaths_unsubscribe
+DELETE FROM {schema}.dead_job_feed WHERE destination = $1::text
+
+-- name: job_deaths_announced
+-- $1 destination $2 time
+UPDATE {schema}.dead_job_feed SET announced_until = $2::bigint WHERE destination = $1::text
+
 -- name: job_deaths_start
 -- The newest dead letter from before a time. This reads only the later ones. $1 time
 SELECT dead_letter FROM {schema}.dead_letter WHERE died_at + 0 < $1::bigint ORDER BY dead_letter DESC LIMIT 1

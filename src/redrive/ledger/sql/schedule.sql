@@ -20,7 +20,7 @@ SELECT s.name, s.timing, s.handler, s.worker,
          OR EXISTS (SELECT 1 FROM {schema}.delivery r WHERE r.seq = s.run_seq AND r.destination <> '' AND EXISTS (
            SELECT 1 FROM (
              SELECT d.seq, (SELECT CASE WHEN p.hold = 0 AND p.attempt <= p.disposition AND coalesce(p.started_at >= (
-                              SELECT m.ran_at FROM {schema}.maintenance m WHERE m.job = 'sweep stalled ' || r.destination
+                              SELECT t.at FROM {schema}.sweep_policy_time t WHERE t.policy = r.destination AND t.event = 'stalled'
                             ), true) THEN p.disposition END
                             FROM {schema}.delivery_state p WHERE p.seq = d.seq) AS disposition
              FROM {schema}.delivery d

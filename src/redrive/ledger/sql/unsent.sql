@@ -2,14 +2,18 @@
 
 -- name: unsent_possible
 -- Whether there is any schedule, whether any event since a time named a destination in vain, whether any of a type
--- that jobs use had no recipient, and whether any replay is halted, or running. $1 that time
+-- that jobs use had no recipient, whether any replay is halted, or running, and whether workers have recorded any queue
+-- stop, sweep problem, or overdue erasure. $1 that time
 SELECT (SELECT min(handler) FROM {schema}.tenant_schedule) IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.job_schedule),
        coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint,
        EXISTS (SELECT 1 FROM {schema}.event_type_use u
                WHERE u.is_job = 1 AND (SELECT max(e.accepted_at) FROM {schema}.event e
                                        WHERE e.event_type = u.event_type AND e.fan_out = 0 AND e.destination IS NULL) >= $1::bigint),
        (SELECT max(said_at) FROM {schema}.redrive WHERE state = 'halted') IS NOT NULL,
-       EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing')
+       EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing'),
+       EXISTS (SELECT 1 FROM {schema}.queue_stop),
+       EXISTS (SELECT 1 FROM {schema}.sweep_problem),
+       EXISTS (SELECT 1 FROM {schema}.overdue_erasure)
 
 -- name: unsent_events
 -- The newest events that named a destination and still have no delivery, as unsent.UnsentEvents.

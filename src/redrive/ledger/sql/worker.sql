@@ -26,16 +26,6 @@ FROM {schema}.worker w
 -- When a maintenance job last ran. $1 job
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
--- name: maintenance_health
--- The rows of sweep_outcomes.py and queue_stops.py, and the totals of overdue_erasures.py, for a health survey.
-SELECT job, ran_at FROM {schema}.maintenance
-WHERE job LIKE 'sweep outcome %' OR job LIKE 'sweep problem %' OR job LIKE 'overdue erasure total %'
-   OR job LIKE 'queue stop %' ORDER BY job
-
--- name: maintenance_jobs
--- $1 pattern
-SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job
-
 -- name: maintenance_elect
 -- Claim the next run of a maintenance job, unless another worker ran it recently. $1 job $2 now $3 last-run cutoff
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)
@@ -49,10 +39,6 @@ ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at
 -- name: maintenance_forget
 -- $1 job
 DELETE FROM {schema}.maintenance WHERE job = $1::text
-
--- name: maintenance_set_back (sqlite)
--- After a clock repair, clamp maintenance run times to now. ?1 now
-UPDATE maintenance SET ran_at = ?1 WHERE ran_at > ?1
 
 -- name: workers_set_back (sqlite)
 -- After a clock repair, clamp heartbeat times to now. ?1 now

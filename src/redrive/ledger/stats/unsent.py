@@ -47,7 +47,10 @@ class UnsentSources(NamedTuple):
     has_unsent_events: bool
     has_unsent_jobs: bool
     has_halted_replays: bool
-    has_running_replays: bool = False
+    has_running_replays: bool
+    has_queue_stops: bool
+    has_sweep_problems: bool
+    has_overdue_erasures: bool
 
 
 def find_sources(tx: Tx, now: int) -> UnsentSources:

@@ -17,12 +17,18 @@ class AdoptionStep(NamedTuple):
 
 STEPS: Final = (
     AdoptionStep("revoking tokens", steps.revoke_tokens, "operator_token"),
-    AdoptionStep("forgetting other databases", steps.forget_swept_databases, "maintenance"),
+    AdoptionStep(
+        "forgetting other databases",
+        steps.forget_swept_databases,
+        "sweep_database sweep_outcome sweep_problem overdue_erasure reuse_check",
+    ),
     AdoptionStep(
         "stopping schedules", steps.stop_schedules, "tenant_schedule job_schedule job_occurrence worker_deployment"
     ),
     AdoptionStep(
-        "removing destinations", steps.remove_destinations, "destination subscription managed_endpoint stored_secret"
+        "removing destinations",
+        steps.remove_destinations,
+        "destination subscription managed_endpoint stored_secret dead_job_feed services_in_use",
     ),
     AdoptionStep("ending replays", steps.end_replays, "redrive"),  # before their deliveries would be cancelled
     AdoptionStep("cancelling deliveries", steps.cancel_deliveries, "delivery_state"),
@@ -31,7 +37,7 @@ STEPS: Final = (
     AdoptionStep(
         "resetting alerts and circuit breakers",
         steps.reset_health,
-        "alert_group gate breaker_window failing_work failure_streak failure_snapshot",
+        "alert_group gate breaker_window failing_work failure_streak failure_snapshot queue_stop maintenance",
     ),
 )
 
@@ -47,8 +53,9 @@ _EXEMPT_TABLES: Final = {
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "
     "endpoint_template event_type_use expected_cause",
+    "applies only to the ledger's previous ID": "stream_start",
     "statistics": "rejection receiver_duplicate handler_period tenant_minute worker_minute work_counter",
-    "the ledger's own state": "schema_migration retention retention_span ledger_time purging",
+    "the ledger's own state": "schema_migration retention retention_span ledger_time purging sweep_policy_time",
 }
 
 RULES: Final[dict[str, AdoptionStep | str]] = {

@@ -103,6 +103,7 @@ def remove_destinations(adoption: Adoption) -> None:
         prefer_index_scans(tx)
         destinations.remove_many(tx, now, renamed, adoption.reason)
         update_subscribers(tx, now)
+        tx.run(sql("adoption_clear_services_in_use"))
 
     adoption.write(remove)
 
@@ -167,13 +168,20 @@ def reset_health(adoption: Adoption) -> None:
         tx.run(sql("adoption_clear_failure_streaks"))
         tx.run(sql("adoption_clear_failures"))
         tx.run(sql("adoption_clear_alerts"))
+        tx.run(sql("adoption_clear_queue_stops"))
         tx.run(sql("maintenance_forget"), (ALERT_REVIEW,))
 
     adoption.write(reset)
 
 
 def forget_swept_databases(adoption: Adoption) -> None:
-    """Forget where cleanup policies have swept, unless that is the ledger's own database."""
+    """Forget where cleanup policies have swept, unless that is the ledger's own database, and what workers found."""
+
+    def forget_findings(tx: Tx, now: int) -> None:
+        tx.run(sql("adoption_clear_overdue_erasures"))
+        tx.run(sql("adoption_clear_reuse_checks"))
+
     elsewhere = [database for database in read_databases(adoption.ledger) if database.location is not None]
     forget_databases(adoption.ledger, elsewhere)
     forget_outcomes(adoption.ledger, lambda policy: True)
+    adoption.write(forget_findings)

@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from redrive.ledger.maintenance.overdue_erasures import erase_overdue
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.operations.erasure.state import ErasureState
@@ -16,6 +17,7 @@ def erase_monitoring(tx: Tx, now: int, erasure: ErasureState) -> bool:
     tx.post(sql("erase_unused_counters"))
     tx.post(sql("erase_stalls"), (json.dumps(erasure.tenant),))
     tx.post(sql("failure_snapshot_delete"))
+    erase_overdue(tx, erasure.tenant)
     for name, stored_notice in tx.rows(sql("erase_alerts_lock")):
         if stored_notice and _redact_notice(notice := json.loads(stored_notice), erasure.tenant):
             tx.post(sql("erase_alert_save"), (name, json.dumps(notice)))

@@ -58,7 +58,7 @@ STEPS: Final = (
     ErasureStep(
         "monitoring",
         monitoring.erase_monitoring,
-        "tenant_minute expected_cause failing_work failure_snapshot alert_group foreign_queue",
+        "tenant_minute expected_cause failing_work failure_snapshot alert_group foreign_queue overdue_erasure",
     ),
     ErasureStep("audit_log", _redact_audit_log, "audit"),
 )
@@ -69,7 +69,9 @@ _EXEMPT_TABLES: Final = {
     "job_occurrence version_schema worker_deployment",
     "totals of all tenants": "rejection handler_period worker_minute",
     "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup",
-    "the ledger's and workers' state": "ledger schema_migration retention maintenance worker ledger_time purging",
+    "the ledger's and workers' state": "ledger schema_migration retention maintenance worker ledger_time purging "
+    "queue_stop stream_start dead_job_feed services_in_use",
+    "about whole cleanup policies": "sweep_policy_time sweep_outcome sweep_problem sweep_database reuse_check",
 }
 
 RULES: Final[dict[str, ErasureStep | str]] = {

@@ -8,7 +8,7 @@ from redrive.domain import limits
 from redrive.domain.limits import Rate
 from redrive.domain.signals import Snooze
 from redrive.ledger.base import Ledger
-from redrive.ledger.statements import sql
+from redrive.ledger.tables import policy_times
 from redrive.ledger.tx import Tx
 from redrive.sweeps.policies.policy import RetentionPolicy
 
@@ -67,17 +67,17 @@ def batch_limit(rate: Rate) -> int:
 
 def reserve(ledger: Ledger, policy: str, rate: Rate, count: int) -> int:
     """Reserve ``count`` rows and return 0, or reserve none and return the microseconds until they are available."""
-    bucket, interval_ns, burst = f"row rate {policy}", rate.interval_ns, BURST_BATCHES * batch_limit(rate)
+    interval_ns, burst = rate.interval_ns, BURST_BATCHES * batch_limit(rate)
 
     def spend(tx: Tx, now: int) -> int:
         # The token bucket, with one token per row, is stored as the time at which it will be full again.
-        ((full_at,),) = tx.rows(sql("row_rate_lock"), (bucket,))
+        full_at = policy_times.lock_time(tx, policy, "rate_refilled")
         # Cap that time at one complete refill from now, in case it was stored under a lower rate.
         full_ns = min(full_at * 1000, now * 1000 + burst * interval_ns)
         wait_us = max(0, limits.refilled_at(full_ns, interval_ns, burst, count) - now)
         if not wait_us:
             full_ns = limits.spend_tokens(full_ns, interval_ns, now, count)
-        tx.run(sql("row_rate_spend"), (bucket, full_ns // 1000))
+        policy_times.set_time(tx, policy, "rate_refilled", full_ns // 1000)
         return wait_us
 
     return ledger.transact_sync(spend, "maintenance")

@@ -7,14 +7,12 @@ An attempt *hangs* if it was running when its sweep was found to be stalled. Sch
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import set_election_time
-from redrive.ledger.statements import sql
+from redrive.ledger.tables import policy_times
 from redrive.sweeps.deletion.cleaner import Hindered
 
-_PREFIX: Final = "sweep stalled "
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -27,7 +25,8 @@ class _PartitionRun(NamedTuple):
 
 def record_stall(ledger: Ledger, policy: str) -> None:
     """Mark the policy's running attempts as hanging. Blocks."""
-    set_election_time(ledger, _PREFIX + policy, ledger.estimate())
+    stalled_at = ledger.estimate()
+    ledger.transact_sync(lambda tx, now: policy_times.set_time(tx, policy, "stalled", stalled_at), "maintenance")
 
 
 class RunningPartitions:
@@ -51,5 +50,5 @@ class RunningPartitions:
             self._runs.remove(run)
 
     def _hangs(self, run: _PartitionRun) -> bool:
-        stalls = self._ledger().peek_sync(lambda tx: tx.rows(sql("maintenance_ran"), (_PREFIX + run.policy,)))
-        return any(run.started_at < stalled_at for (stalled_at,) in stalls)
+        stalled_at = self._ledger().peek_sync(lambda tx: policy_times.read_time(tx, run.policy, "stalled"))
+        return stalled_at is not None and run.started_at < stalled_at

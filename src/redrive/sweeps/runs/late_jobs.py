@@ -21,13 +21,12 @@ from redrive.domain.identity import delivery_id
 from redrive.domain.job_options import options_of
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
-from redrive.domain.units import MINUTE, SECOND
+from redrive.domain.units import MINUTE
 from redrive.errors import NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
-from redrive.ledger.maintenance.election import reopen_election, set_election_time, try_win_election
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
@@ -49,7 +48,6 @@ VALID_US: Final = 5 * MINUTE
 """How long a check is trusted. It exceeds the longest deferral, so that a requested check is valid when it is used."""
 GROUP_SIZE: Final = 10_000
 _RETRY_US: Final = MINUTE
-_PREFIX: Final = "reuse check "
 _REPLACEMENT: Final = "/withheld"
 """Follows a job's idempotency key in the key of its held replacement."""
 _UNCHECKED: Final = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
@@ -57,6 +55,7 @@ _PAUSED: Final = Outcome(
     OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=MINUTE, flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED
 )
 """A snooze, because a deferral would be claimed again every second."""
+_CheckEvent = Literal["requested", "started", "done"]
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -66,10 +65,6 @@ class _JobGroup(NamedTuple):
     policy: str
     handler: str
     first_seq: int
-
-    def marker(self, event: Literal["requested", "started", "done"]) -> str:
-        """Return the name under which the ledger's maintenance table has the time of an event."""
-        return _PREFIX + json.dumps([event, *self])
 
 
 class LateJobs:
@@ -123,18 +118,25 @@ class LateJobs:
         return policy if policy in self._known.configured else None
 
     def serve_requests(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
-        """Run the checks that workers have requested, and return whether there were any. Deletes expired markers."""
+        """Run the checks that workers have requested, and return whether there were any. Deletes expired times."""
         ledger, did_work = self._ledger(), False
-        for marker, at in ledger.peek_sync(lambda tx: tx.rows(sql("maintenance_jobs"), (f"{_PREFIX}%",))):
-            event, *fields = json.loads(marker.removeprefix(_PREFIX))
-            group = _JobGroup(*fields)
-            is_ours = event == "requested" and group.policy == policy.name and group.handler in self._queue.handlers()
-            if is_ours and try_win_election(ledger, group.marker("started"), _RETRY_US / SECOND):
+        for name, handler, first_seq, event, at in ledger.peek_sync(lambda tx: tx.rows(sql("reuse_checks"))):
+            group = _JobGroup(name, handler, first_seq)
+            is_ours = event == "requested" and name == policy.name and handler in self._queue.handlers()
+            if is_ours and self._try_start(group):
                 self._check(group)
                 did_work = True
             elif ledger.estimate() - at > 2 * VALID_US:
-                reopen_election(ledger, marker)
+                ledger.transact_sync(partial(_forget_event, group, event), "maintenance")
         return did_work
+
+    def _try_start(self, group: _JobGroup) -> bool:
+        """Return whether this worker should run a requested check. One worker may try every ``_RETRY_US``."""
+
+        def start(tx: Tx, now: int) -> bool:
+            return tx.run(sql("reuse_check_start"), (*group, now, now - _RETRY_US)) > 0
+
+        return not self._is_recent(group, "started", _RETRY_US) and self._ledger().transact_sync(start, "maintenance")
 
     def _screen(self, lease: Lease, group: _JobGroup) -> Outcome | None:
         if not (self._is_checked(lease, group) or self._check_or_request(lease, group)):
@@ -146,12 +148,12 @@ class LateJobs:
 
     def _is_checked(self, lease: Lease, group: _JobGroup) -> bool:
         if options_of(lease.options).reuse_check:
-            return self._is_recent(group.marker("done"), VALID_US)
+            return self._is_recent(group, "done", VALID_US)
         checked_at, seqs = self._covered.get(group, (0, ()))
         return lease.seq in seqs and abs(self._ledger().estimate() - checked_at) < VALID_US
 
-    def _is_recent(self, marker: str, within_us: int) -> bool:
-        rows = self._ledger().peek_sync(lambda tx: tx.rows(sql("maintenance_ran"), (marker,)))
+    def _is_recent(self, group: _JobGroup, event: _CheckEvent, within_us: int) -> bool:
+        rows = self._ledger().peek_sync(lambda tx: tx.rows(sql("reuse_check_time"), (*group, event)))
         return any(self._ledger().estimate() - at < within_us for (at,) in rows)
 
     def _check_or_request(self, lease: Lease, group: _JobGroup) -> bool:
@@ -159,7 +161,7 @@ class LateJobs:
         with self._checking:
             if self._is_checked(lease, group):
                 return True
-            if self._is_recent(group.marker("requested"), _RETRY_US):
+            if self._is_recent(group, "requested", _RETRY_US):
                 return False
             try:
                 self._check(group)
@@ -167,7 +169,7 @@ class LateJobs:
                 problem = exc.message if isinstance(exc, RedriveError) else error_summary(exc)
                 message = "%s: late after_delete jobs of %s wait until a worker with this policy can check them: %s"
                 _log.warning(message, group.policy, group.handler, problem)
-                set_election_time(self._ledger(), group.marker("requested"), self._ledger().estimate())
+                self._ledger().transact_sync(partial(_record_event, group, "requested"), "maintenance")
                 return False
             return True
 
@@ -189,8 +191,8 @@ class LateJobs:
         ]
 
         def record(tx: Tx, now: int) -> None:
-            tx.run(sql("maintenance_set"), (group.marker("done"), now))  # makes other workers wait
-            tx.run(sql("maintenance_forget"), (group.marker("requested"),))
+            _record_event(group, "done", tx, now)  # makes other workers wait
+            _forget_event(group, "requested", tx, now)
             if withheld:
                 _cancel_replaced([seqs[key] for key in withheld], tx, now)
                 enqueue_withheld(ledger, [(separate(job), reuse) for job, reuse in replacements], tx, now)
@@ -209,6 +211,14 @@ class LateJobs:
             if not are_installed(db):  # in this worker, the stored path or variable names another database
                 raise NotFound("sweeps are not installed in the database that this worker reached")
         return target, policy
+
+
+def _record_event(group: _JobGroup, event: _CheckEvent, tx: Tx, now: int) -> None:
+    tx.run(sql("reuse_check_set"), (*group, event, now))
+
+
+def _forget_event(group: _JobGroup, event: _CheckEvent, tx: Tx, now: int) -> None:
+    tx.run(sql("reuse_check_delete"), (*group, event))
 
 
 def _read_jobs(group: _JobGroup, tx: Tx) -> tuple[list[outbox.OutboxEntry], dict[str, int]]:
