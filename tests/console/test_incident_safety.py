@@ -81,7 +81,7 @@ def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str)
         assert "unset variable" in response.text, path
     assert testbed.app.operations.show(waiting).hold != "operator"
     api = TestClient(Api(testbed.app), headers={"authorization": f"Bearer {testbed.token('api')}"})
-    response = api.post("/api/v1/dead-letters/discard", json={**empty, "status": 422, "reason": "x"})
+    response = api.post("/api/v1/cancellations", json={**empty, "dead": True, "status": 422, "reason": "x"})
     assert response.status_code in (400, 422)
     assert name in response.text
 

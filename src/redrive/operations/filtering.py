@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import Disposition
 from redrive.domain.filters import FILTER_NAMES, NamedTask
-from redrive.domain.selectors import OMITTED
+from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.domain.values import duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter, Parameter, to_filter_value
@@ -30,9 +30,10 @@ def read_target(deliveries: str | Iterable[str], options: Mapping[str, Any], act
     """Separate a call's filters from its other options. Beside IDs, ``tenant`` confines the actor instead.
 
     Raises:
-        InvalidInput: There are both IDs and other filters.
+        InvalidInput: There are both IDs and other filters, or a filter is blank.
     """
     filters = {name: options[name] for name in FILTER_NAMES if name in options}
+    refuse_missing(filters)  # `@operation` lets an empty tenant pass, because it owns internal destinations
     if deliveries is OMITTED:
         return Target((), filters, actor)
     if "tenant" in filters:
