@@ -5,12 +5,7 @@ from typing import Final
 
 from redrive.api.derived import derived_routes
 from redrive.api.route import ApiRoute
-from redrive.api.routes import (
-    batches,
-    cancel,
-    dead_letters,
-    work,
-)
+from redrive.api.routes import batches, cancel, work
 
 API_PREFIX: Final = "/api/v1"
 """Path prefix of all routes."""
@@ -19,10 +14,5 @@ API_PREFIX: Final = "/api/v1"
 @cache
 def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
-    modules = (
-        work,
-        batches,
-        cancel,
-        dead_letters,
-    )
+    modules = (work, batches, cancel)
     return (*(route for module in modules for route in module.ROUTES), *derived_routes())

@@ -9,6 +9,7 @@ from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.dead_letters.selected import DiscardPreview
 from redrive.operations.deliveries.records import PayloadView
 from redrive.operations.pause.report import ActivePause, NewPause
 from redrive.operations.replays.preview import PlanPreview
@@ -38,6 +39,7 @@ PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
     },
     LimitView: {"etag": TEXT},
     RecoveryRules: {"good_for": None, "good_for_us": COUNT},
+    DiscardPreview: {"numbers": None, "deliveries": None},
     PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
     **{cls: {name: None} for cls, name in HIDDEN_FIELDS.items()},
 }

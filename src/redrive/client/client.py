@@ -41,7 +41,6 @@ from redrive.worker.parent_tenant import parent_tenant, require_tenant
 lazy from redrive.access.audit import Audit
 lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.batches import RemoteBatch
-lazy from redrive.client.recovery import RemoteDeadLetters
 lazy from redrive.client.releases import RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
 lazy from redrive.health.failures.service import Failures
@@ -49,6 +48,7 @@ lazy from redrive.health.why import Insight
 lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
+lazy from redrive.operations.dead_letters.service import DeadLetters
 lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.operations.limits.service import Limits
@@ -225,9 +225,9 @@ class Client(SubmitMixin, EraseTenantMixin, ShowMixin):
         return cast("Releases", RemoteReleases(self._http))
 
     @property
-    def dead_letters(self) -> RemoteDeadLetters:
+    def dead_letters(self) -> DeadLetters:
         """The interface for listing, acknowledging and correcting dead letters."""
-        return RemoteDeadLetters(self._http)
+        return remote_service(DeadLetters, self._http)
 
     @property
     def limits(self) -> Limits:

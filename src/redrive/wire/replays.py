@@ -17,13 +17,13 @@ from redrive.wire.forms import JsonField, ValueForm, read_arguments, write_argum
 
 
 class SelectionForm:
-    """A ``Selection``, which is sent as its filter and its other fields."""
+    """A ``Selection``, which is sent as its filter and its other fields. Only a replay needs the other fields."""
 
-    def __init__(self, field: RequestField) -> None:
+    def __init__(self, field: RequestField, *, is_replay: bool = True) -> None:
         members = dict(request_fields(Selection))
         self._filter = FilterForm(members.pop("filter"))
         del members["deliveries"]  # the filter has them too
-        self._options = {name: ValueForm(member) for name, member in members.items()}
+        self._options = {name: ValueForm(member) for name, member in members.items()} if is_replay else {}
         self.fields = {name: member for name, member in self._filter.fields.items() if name != "state"}
         for form in self._options.values():
             self.fields |= form.fields

@@ -3,7 +3,7 @@
 import dataclasses
 import re
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from itertools import zip_longest
 from typing import Annotated, Any, Final, NotRequired, TypedDict, get_origin
 
@@ -48,6 +48,7 @@ _CUSTOM_FORMS: Final[Mapping[Any, Callable[[RequestField], ArgumentForm]]] = {
 }
 """The types whose parameters are not simply their value or their fields."""
 _FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
+    "dead-letters": {"selection": partial(SelectionForm, is_replay=False)},
     "destinations": DESTINATION_FORMS,
     "endpoints": ENDPOINT_FORMS,
 }

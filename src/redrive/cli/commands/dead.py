@@ -1,40 +1,46 @@
 """``dead``: list, show and count dead letters."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any, cast
 
 import typer
 from rich.text import Text
 
 from redrive.cli.bulk import Ids, read_ids
-from redrive.cli.command import command
+from redrive.cli.command import IF_SET, command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
+from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.filters import (
     After,
     All,
     Limit,
-    common_filter,
     empty_result_message,
-    filter_option,
-    filter_options,
     iter_json_items,
     iter_pages,
     print_pages,
 )
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import escape_controls, format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState
 from redrive.domain.error_text import missing_message_hint
+from redrive.domain.filters import FilterOptions
 from redrive.domain.outcome import Category
 from redrive.domain.selectors import without_none
 from redrive.health.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
+from redrive.operations.context import ManagementApis
+from redrive.operations.filtering import to_filter_fields
 
 group = typer.Typer(help="List, import or export dead letters (failed deliveries).", no_args_is_help=True)
 FILTERS: Mapping[str, Any] = {
-    **filter_options(DeadLetterFilter),
-    "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),
+    **operation_options(FilterOptions),
+    "state": Annotated[
+        DeadLetterState | None,
+        typer.Option("--state", help="Filter by dead letter state (default: open)", rich_help_panel=FILTER_PANEL),
+        IF_SET,
+    ],
 }
 
 
@@ -42,10 +48,8 @@ def dead_filter(
     session: CliSession, options: Mapping[str, Any], deliveries: Sequence[str] | None = None
 ) -> DeadLetterFilter:
     """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
-    state = options["state"] or DeadLetterState.OPEN
-    return DeadLetterFilter(
-        **common_filter(session, options), state=state, **without_none(deliveries=read_ids(deliveries))
-    )
+    fields = to_filter_fields(cast("ManagementApis", session.backend()), options, session.actor)
+    return DeadLetterFilter(**fields, **without_none(state=options.get("state"), deliveries=read_ids(deliveries)))
 
 
 def list_(

@@ -4,23 +4,24 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.bulk import Ids, describe_dead_letters
+from redrive.cli.bulk import Ids, describe_dead_letters, read_ids
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
-from redrive.cli.commands.replay_output import SELECTION, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
+from redrive.domain.filters import FILTER_NAMES, FilterOptions
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
-from redrive.errors import ConfigError, NotFound
+from redrive.errors import ConfigError, InvalidInput, NotFound
 from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
 from redrive.operations.correct.entry import CorrectMixin
+from redrive.operations.dead_letters.service import DeadLetters
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 lazy from redrive.operations.correct.correction import refuse_duplicate_effect
 lazy from redrive.operations.dead_letters.selected import DiscardPreview
@@ -33,14 +34,6 @@ Reason = Annotated[
     typer.Option("--reason", help="Reason to record in the audit log; required without --dry-run", metavar="TEXT"),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the affected dead letters, without changing anything")]
-Expected = Annotated[
-    bool,
-    typer.Option(
-        "--expected",
-        help="Also mark their causes as expected, for all tenants or for --tenant: "
-        "further dead letters raise no alert unless they surge",
-    ),
-]
 CauseId = Annotated[str, typer.Argument(help="ID of the expected cause (exp_...)", metavar="ID")]
 
 
@@ -58,13 +51,13 @@ def _preview_selection(
     example: str = "cancel --dead",
 ) -> tuple[Selection, DiscardPreview]:
     """Select dead letters, and list them by destination and error."""
-    selected = build_selection(
-        session,
-        {**options, "allow_in_doubt": False, "generations": None},
-        deliveries,
-        what=verb,
-        example=f"{example} dlv_... --reason 'test data'",
-    )
+    filters = {name: value for name, value in options.items() if name in FILTER_NAMES}
+    if bool(deliveries) is bool(filters):
+        raise InvalidInput(
+            f"select the dead letters to {verb} with either delivery IDs or filters, but not both",
+            hint=f"for example: redrive {example} dlv_... --reason 'test data'",
+        )
+    selected = Selection.from_options(dead.dead_filter(session, filters), read_ids(deliveries) or (), {})
     preview = session.backend().dead_letters.preview(selected, actor=session.actor)
     describe_dead_letters(session, selected.filter, preview.tenants, preview.event_types)
     return selected, preview
@@ -84,7 +77,6 @@ def acknowledge(
     deliveries: Ids = None,
     yes: Yes = False,
     dry_run: DryRun = False,
-    expected: Expected = False,
 ) -> int | None:
     """Mark dead letters as known, so that their alert resolves.
 
@@ -95,6 +87,7 @@ def acknowledge(
     """
     reason = _checked_reason(reason, dry_run=dry_run)
     selected, preview = _preview_selection(session, options, deliveries, "acknowledge", "dead acknowledge")
+    expected = options.get("expected", False)
     count_text, acknowledged = plural(preview.count, "dead letter"), 0
 
     def mark() -> int:
@@ -284,7 +277,12 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, allow_in_dou
 
 
 group = dead.group
-command(group, "acknowledge", settings=("actor",), options=SELECTION)(acknowledge)
+command(
+    group,
+    "acknowledge",
+    settings=("actor",),
+    options=operation_options(FilterOptions, DeadLetters.acknowledge, without=("selection", "reason", "seen")),
+)(acknowledge)
 command(group, "expected", settings=("actor", "tenant"))(list_expected)
 command(group, "unmark", settings=("actor", "tenant"))(unmark)
-command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
+command(group, "approve-discard", settings=("actor",), options=operation_options(FilterOptions))(approve_discard)

@@ -5,7 +5,7 @@ import json
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 import typer
 from rich.text import Text
@@ -13,11 +13,9 @@ from rich.text import Text
 from redrive.cli.command import command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, order_fields
 from redrive.cli.filters import (
-    LIST_FILTERS,
     After,
     All,
     Limit,
-    delivery_filter,
     empty_result_message,
     iter_json_items,
     iter_pages,
@@ -25,15 +23,19 @@ from redrive.cli.filters import (
     with_destination_name,
 )
 from redrive.cli.limit_scopes import load_pauses
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import OutputMode, escape_controls, format_ago, format_time, format_utc, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
+from redrive.domain.filters import DeliveryFilterOptions
 from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.health.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView, PauseView
+from redrive.operations.context import ManagementApis
+from redrive.operations.filtering import to_delivery_filter
 
 group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
 
@@ -60,7 +62,7 @@ def list_(
     """
     check_arguments_option(session, arguments)
     operations = session.operations
-    filters = delivery_filter(session, options)
+    filters = to_delivery_filter(cast("ManagementApis", session.backend()), options, session.actor)
     names, active_pauses = operations.destination_names(), load_pauses(session)
     pagination: dict[str, Any] = {"next": None}
 
@@ -306,4 +308,4 @@ def timeline(session: CliSession, delivery: str) -> int | None:
     return 0
 
 
-command(group, "list", settings=("actor",), options=LIST_FILTERS)(list_)
+command(group, "list", settings=("actor",), options=operation_options(DeliveryFilterOptions))(list_)

@@ -8,8 +8,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from redrive.cli.bulk import read_ids, show_event_types
-from redrive.cli.commands.dead import FILTERS, dead_filter
+from redrive.cli.bulk import show_event_types
 from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.output import format_time, format_utc, plural, verbatim
 from redrive.cli.session import CliSession
@@ -27,7 +26,7 @@ from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 lazy from redrive.operations.replays.pacing import Pacing
-lazy from redrive.operations.replays.preview import PlanPreview, Selection
+lazy from redrive.operations.replays.preview import PlanPreview
 
 EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.APPLIED: "took effect",
@@ -108,7 +107,6 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Ambiguity.CHECKPOINT: "partly run: a replay continues from its checkpoint",
     Ambiguity.ERROR_RESPONSE: "probably safe: the receiver returned an error",
 }
-SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
 _MAX_SUGGESTIONS: Final = 5
 ReplayId = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
 Mended = Annotated[
@@ -118,21 +116,6 @@ Mended = Annotated[
 Wait = Annotated[
     str, typer.Option("--wait", help="Stop watching the replay after this long without progress", metavar="TIME")
 ]
-
-
-def build_selection(
-    session: CliSession, options: Mapping[str, Any], deliveries: list[str] | None, *, what: str, example: str
-) -> Selection:
-    """Select dead letters by either delivery IDs or filters. The error for both or neither names the verb ``what``."""
-    filter_values = {name: options[name] for name in SELECTION}
-    if bool(deliveries) is any(value not in (None, []) for value in filter_values.values()):
-        raise InvalidInput(
-            f"select the dead letters to {what} with either delivery IDs or filters, but not both",
-            hint=f"for example: redrive {example}",
-        )
-    return Selection.from_options(
-        dead_filter(session, {**filter_values, "state": None}), read_ids(deliveries) or (), {}
-    )
 
 
 def is_interactive() -> bool:

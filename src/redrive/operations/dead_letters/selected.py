@@ -6,13 +6,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import batched, zip_longest
-from typing import Final
+from typing import Any, Final
 
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.identity import to_text
 from redrive.domain.selectors import without_none
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
+from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
@@ -32,7 +33,7 @@ _BATCH_SIZE: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
-class DiscardPreview:
+class DiscardPreview(Record):
     """A preview of the dead letters that a discard would close."""
 
     count: int
@@ -52,6 +53,21 @@ class DiscardPreview:
     """``count`` by event type, without the jobs that have none."""
     checkpoints: int = 0
     """Number of the jobs that have saved a checkpoint."""
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return a JSON-serializable dictionary, without ``numbers`` and ``deliveries``."""
+        return {name: value for name, value in Record.as_dict(self).items() if name not in ("numbers", "deliveries")}
+
+
+@dataclass(frozen=True, slots=True)
+class SeenDeadLetters:
+    """The part of a preview that an approval or an acknowledgement confirms.
+
+    Attributes:
+        digest: The preview's digest. The request fails with a conflict if the selection has changed.
+    """
+
+    digest: str
 
 
 def preview_selected(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:

@@ -22,7 +22,7 @@ from redrive.ledger.tx import Tx
 from redrive.operations.dead_letters import export
 from redrive.operations.dead_letters.approval import APPROVED, with_approval
 from redrive.operations.dead_letters.export import ExportPage
-from redrive.operations.dead_letters.selected import DiscardPreview, change_audited, preview_selected
+from redrive.operations.dead_letters.selected import DiscardPreview, SeenDeadLetters, change_audited, preview_selected
 from redrive.operations.replays.preview import (
     Selection,
 )
@@ -42,9 +42,15 @@ class DeadLetters:
         self._ledger = ledger
         self._rules = rules or RecoveryRules()
 
-    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE, changes=False)
+    @operation(
+        Role.OPERATOR,
+        "close dead letters",
+        BY_EVENT_TYPE,
+        post("/dead-letters/discard/preview", "preview_discard"),
+        changes=False,
+    )
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
-        """Preview a discard without changing anything.
+        """Count the dead letters that a discard or an acknowledgement would affect, without changing anything.
 
         Args:
             selection: Dead letters to match.
@@ -60,9 +66,11 @@ class DeadLetters:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
+    @operation(
+        Role.APPROVER, "approve a discard", BY_EVENT_TYPE, post("/dead-letters/discard/approve", "approve_discard")
+    )
     def approve_discard(
-        self, selection: Selection, *, reason: str, actor: str, seen: DiscardPreview | None = None
+        self, selection: Selection, *, reason: str, actor: str, seen: DiscardPreview | SeenDeadLetters | None = None
     ) -> DiscardPreview:
         """Allow a different user to discard exactly these dead letters, for as long as a replay plan is valid.
 
@@ -77,22 +85,26 @@ class DeadLetters:
         """
         check_reason(reason)
         preview = self.preview(selection, actor=actor)
-        if seen is not None and seen.digest != preview.digest:
-            raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
+        _check_unchanged(preview, seen)
         after = json.dumps({"dead_letters": preview.count, "approver": actor, "asked": selection.as_dict()})
         self._ledger.transact_sync(
             lambda tx, now: append_audit(tx, now, actor, APPROVED, preview.digest, reason, None, after)
         )
         return replace(preview, approver=str(actor))
 
-    @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
+    @operation(
+        Role.OPERATOR,
+        "acknowledge dead letters",
+        BY_EVENT_TYPE,
+        post("/dead-letters/acknowledge", "acknowledge_dead_letters", "AcknowledgeResponse.acknowledged"),
+    )
     def acknowledge(
         self,
         selection: Selection,
         *,
         reason: str,
         actor: str = "library",
-        seen: DiscardPreview | None = None,
+        seen: DiscardPreview | SeenDeadLetters | None = None,
         expected: bool = False,
     ) -> int:
         """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed.
@@ -101,7 +113,8 @@ class DeadLetters:
             selection: Dead letters to acknowledge.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
-            seen: Result of :meth:`preview`. Dead letters created after that preview stay unacknowledged.
+            seen: Result of :meth:`preview`. Dead letters created after that preview stay unacknowledged. Over the API,
+                they cause a conflict instead.
             expected: Also mark their causes as expected, so that further dead letters raise no alert unless they surge.
                 The marks cover all tenants, unless the selection names a tenant or the actor is limited to some.
 
@@ -116,6 +129,9 @@ class DeadLetters:
         if expected:
             _MARKING.authorize(actor)
         current = self.preview(selection, actor=actor)
+        if isinstance(seen, SeenDeadLetters):  # a digest cannot tell which dead letters are new
+            _check_unchanged(current, seen)
+            seen = current
         all_tenants = lookup.resolve_tenants(actor, selection.filter.tenant) is None
 
         def change(tx: Tx, now: int, numbers: Sequence[int]) -> int:
@@ -214,3 +230,8 @@ class DeadLetters:
 def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
     """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
     return discard(tx, dict.fromkeys(letters, entry))
+
+
+def _check_unchanged(current: DiscardPreview, seen: DiscardPreview | SeenDeadLetters | None) -> None:
+    if seen is not None and seen.digest != current.digest:
+        raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
