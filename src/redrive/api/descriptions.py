@@ -5,7 +5,7 @@ string in its JSON. A field's description is the first of:
 
 1. Its entry in the table named after its owner, which is an operation, a schema, or the property that contains an
    inline object.
-2. The description already in its schema, usually from a ``says`` annotation on a request field.
+2. The description already in its schema, usually from the operation's docstring.
 3. Its entry in the ``common`` table.
 """
 

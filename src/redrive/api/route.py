@@ -3,48 +3,29 @@
 import inspect
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import is_dataclass
 from functools import cached_property
-from typing import Any, Final, cast, get_type_hints
+from typing import Any, get_type_hints
 
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, AccessPartition, Operation, declaration_of
-from redrive.api.requests import DataclassParser
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, declaration_of
 from redrive.domain.actor import Role
-from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.wire.parser import RequestParser
 from redrive.wire.request import RestRequest
 
-_FILTERS: Final = (*(parameter.name for parameter in PARAMETERS), "held")
-
 
 class ApiRoute:
-    """A route, its view function and the access that it requires. Create one with :func:`service_route` if you can.
+    """A route, its view function and the operation whose access it requires.
 
-    The view function receives the :class:`~redrive.api.authorization.Caller` and a dataclass. The dataclass is filled
-    from the path, and from the query string (GET) or the body (other methods). The function's docstring becomes the
-    route's OpenAPI description.
-
-    Args:
-        by_tenants: The view confines itself to the caller's tenants, so tenant-restricted callers may use it.
-        by_events: The view confines itself to the caller's tenants and event types.
+    The view function receives the :class:`~redrive.wire.caller.Caller` and the parameters, which come from the path,
+    and from the query string (GET) or the body (other methods). A hand-written view declares them as a pydantic model
+    in its argument ``given``. The function's docstring becomes the route's OpenAPI description.
     """
 
-    def __init__(
-        self,
-        method: str,
-        path: str,
-        act: Callable[..., Any],
-        role: Role,
-        *,
-        by_tenants: bool = False,
-        by_events: bool = False,
-    ) -> None:
+    def __init__(self, method: str, path: str, act: Callable[..., Any], operation: Operation) -> None:
         self.method = method
         self.path = path
         self.act = act
         """The view function."""
-        partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else AccessPartition.NONE
-        self.operation = Operation(role, "use this endpoint", partition)
+        self.operation = operation
         """The required role, and whether callers restricted to some tenants or event types may use the route."""
         self.request: RestRequest | None = None
         """The request of the operation from which the route is derived, if it is."""
@@ -94,20 +75,9 @@ class ApiRoute:
         """The parser and schema of the parameters."""
         if self.request is not None:
             return self.request.parser
-        if is_dataclass(self.hints["given"]):
-            return DataclassParser(cast("type", self.hints["given"]), self.selectors)
         return RequestParser(self.hints["given"])
-
-    @cached_property
-    def selectors(self) -> frozenset[str]:
-        """The request fields that narrow the action, and therefore cannot be null."""
-        has_filters = "deliveries" in self.hints["given"].__dataclass_fields__
-        return frozenset((*self.operation.selectors, *(_FILTERS if has_filters else ())))
 
 
 def service_route(method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any]) -> ApiRoute:
     """Create a route that requires the same access as the service method that its view ``calls``."""
-    operation = declaration_of(calls)
-    route = ApiRoute(method, path, view, operation.role)
-    route.operation = operation
-    return route
+    return ApiRoute(method, path, view, declaration_of(calls))

@@ -198,7 +198,7 @@ def command(
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
             is_dry_run = changes and arguments.pop("dry_run")
-            filters = {parameter.name: arguments.get(parameter.field) for parameter in PARAMETERS}
+            filters = {parameter.name: arguments.get(parameter.name) for parameter in PARAMETERS}
             session = _build_session(ctx, arguments, flags)
             session.all_tenants |= ledger_wide
             if arguments.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting

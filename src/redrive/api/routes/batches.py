@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.access.declaration import BY_TENANT, Operation
 from redrive.api.errors import non_idempotent_write
 from redrive.api.route import ApiRoute
 from redrive.api.routes.work import _convert_each, _idempotency_key, job_converter
@@ -72,6 +73,8 @@ def add_batch_members(caller: Caller, given: NewMembers) -> AddedMembers:
 
 
 ROUTES: Final = (
-    ApiRoute("POST", "/batches", create_batch, Role.OPERATOR, by_tenants=True),
-    ApiRoute("POST", "/batches/{batch}/members", add_batch_members, Role.OPERATOR, by_tenants=True),
+    ApiRoute("POST", "/batches", create_batch, Operation(Role.OPERATOR, "enqueue jobs", BY_TENANT)),
+    ApiRoute(
+        "POST", "/batches/{batch}/members", add_batch_members, Operation(Role.OPERATOR, "enqueue jobs", BY_TENANT)
+    ),
 )

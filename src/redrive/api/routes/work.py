@@ -7,15 +7,14 @@ from typing import Any, Final
 from starlette.concurrency import run_in_threadpool
 
 from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation
 from redrive.api.errors import non_idempotent_write
-from redrive.api.requests import FieldFormat
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute
 from redrive.api.submissions import NewEvent, NewEvents, NewJob, NewJobs, RetryPolicy
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label
@@ -25,8 +24,6 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
 from redrive.wire.caller import Caller
 lazy from redrive.runtime.internals import AppInternals
-
-KEY_FORMAT: Final = FieldFormat({}, lambda value, param, caller: read_key(value, param))
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +178,6 @@ def _with_index[T](exc: InvalidInput, items: Sequence[T], name: str, check: Call
 
 
 ROUTES: Final = (
-    ApiRoute("POST", "/events", publish_events, Role.OPERATOR, by_events=True),
-    ApiRoute("POST", "/jobs", enqueue_jobs, Role.OPERATOR, by_tenants=True),
+    ApiRoute("POST", "/events", publish_events, Operation(Role.OPERATOR, "publish events", BY_EVENT_TYPE)),
+    ApiRoute("POST", "/jobs", enqueue_jobs, Operation(Role.OPERATOR, "enqueue jobs", BY_TENANT)),
 )
