@@ -54,7 +54,7 @@ def call_route(user: ApiUser, route: ApiRoute, values: Mapping[str, Any]) -> Any
             path = path.replace(f"{{{name}}}", values.get(name) or f"{IDS.get(name, name)}_{MISSING}")
         elif name in values:
             arguments[name] = values[name]
-        elif name in route.parser.required:
+        elif name in route.parser.required or (name == "payload" and "payload_base64" in route.parser.fields):
             assert name in VALUES, f"this test needs a value for {name!r}, which {route.name} wants"
             arguments[name] = VALUES[name]
     return user.ask(route.method, path, **({"params": arguments} if route.method == "GET" else {"json": arguments}))

@@ -94,8 +94,9 @@ class Limits:
     @operation(Role.VIEWER, "view limits", route=get("/limits/closed", "list_closed_gates"))
     def list_blocked(self, *, actor: str = "library") -> builtins.list[BlockedScope]:
         """List the scopes that are blocked or whose circuit breaker has tripped, with explanations."""
-        views = self.list(actor=actor)
-        texts = Insight(self._ledger).describe_blocks(views, self._ledger.estimate(), actor=actor)
+        now = self._ledger.estimate()
+        views = self._ledger.read_sync(lambda tx: limit_scopes.list_blocked(tx, now))
+        texts = Insight(self._ledger).describe_blocks(views, now, actor=actor)
         return [BlockedScope(view.kind, view.name, text) for view, text in zip(views, texts, strict=True) if text]
 
     @operation(Role.OPERATOR, "set limits", route=post("/limits", "set_limit", removes_with="without"))
