@@ -99,6 +99,9 @@ class ResponseSchemas:
             return self._wrapper_schema(origin, type_args[0])
         if isinstance(origin, type) and issubclass(origin, Sequence | frozenset):
             if origin is tuple and type_args[-1] is not Ellipsis:
+                if len(set(type_args)) == 1:  # more tools can read `items` than `prefixItems`
+                    length = {"minItems": len(type_args), "maxItems": len(type_args)}
+                    return schemas.array_schema(self.of(type_args[0])) | length
                 return {"type": "array", "prefixItems": [self.of(part) for part in type_args]}
             return schemas.array_schema(self.of(type_args[0]))
         if isinstance(origin, type) and issubclass(origin, Mapping):
