@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from fractions import Fraction
 from itertools import pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from .evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot, ObservedAttempt
 
@@ -37,6 +37,12 @@ Found = Iterator[tuple[str, str]]
 def _count_postponed(attempts: list[LedgerRow]) -> int:
     """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
     return sum(bool(attempt["flags"] & _POSTPONED) for attempt in attempts)
+
+
+class _AttemptStart(NamedTuple):
+    at_us: int
+    generation: int
+    number: int
 
 
 class GuaranteeRules:
@@ -105,13 +111,13 @@ class GuaranteeRules:
 
     # Observed attempts compared with reservations.
 
-    def _start_of(self, fence: int) -> tuple[int, int, int] | None:
+    def _start_of(self, fence: int) -> _AttemptStart | None:
         """Return the start time, replay number and attempt number recorded for a fencing token, or None."""
         for attempt in self.case.attempts:
             if attempt["fence"] == fence:
-                return attempt["started_at"], attempt["generation"], attempt["number"]
+                return _AttemptStart(attempt["started_at"], attempt["generation"], attempt["number"])
         if self.facts["leased_by"] is not None and fence == self.facts["fence"]:
-            return self.facts["started_at"], self.facts["generation"], self.facts["attempt"]
+            return _AttemptStart(self.facts["started_at"], self.facts["generation"], self.facts["attempt"])
         return None
 
     def write_ahead(self) -> Iterator[str]:
@@ -121,8 +127,8 @@ class GuaranteeRules:
             start = self._start_of(sighting.fence)
             if start is None:
                 yield f"attempt {sighting.attempt} was seen but has no reservation that counts as an attempt"
-            elif start[0] > sighting.at_us:
-                yield f"attempt {sighting.attempt} was seen {start[0] - sighting.at_us} us before its reservation"
+            elif start.at_us > sighting.at_us:
+                yield f"attempt {sighting.attempt} was seen {start.at_us - sighting.at_us} us before its reservation"
             sighting_counts[sighting.fence, sighting.began] += 1
         for (fence, _), times in sighting_counts.items():
             if times > 1 and self._start_of(fence) is not None:
@@ -163,8 +169,8 @@ class GuaranteeRules:
                 yield f"attempts of generation {generation} are numbered {numbers}"
         for sighting in self.seen:
             start = self._start_of(sighting.fence)
-            if start is not None and sighting.attempt != f"{start[1]}.{start[2]}":
-                yield f"seen as attempt {sighting.attempt} but recorded as {start[1]}.{start[2]}"
+            if start is not None and sighting.attempt != f"{start.generation}.{start.number}":
+                yield f"seen as attempt {sighting.attempt} but recorded as {start.generation}.{start.number}"
 
     def fence(self) -> Iterator[str]:
         """Report fencing tokens that are out of order or were never issued, and attempts that overlap."""

@@ -81,7 +81,9 @@ def _given_values(session: CliSession) -> dict[str, str]:
     values = {name: session.flags[name] for name in names if name in session.out.hints.options}
     if "ledger" in values:
         values["ledger"] = without_credentials(values["ledger"])
-    return values if all(values.values()) and values.keys() & _LEDGER_SELECTORS else {}
+    selects_ledger = any(name in values for name in _LEDGER_SELECTORS)  # an environment alone selects none
+    can_be_stored = all(values.values())  # a URL whose credentials cannot be found has become None
+    return values if selects_ledger and can_be_stored else {}
 
 
 def _read_toml(name: str) -> dict[str, Any]:

@@ -230,13 +230,27 @@ class Search:
 
     def _infer_key(self, visit: UserContext, word: str) -> SearchKey | None:
         """Return the key that a bare word is a value of, judging by its form or by the names in the ledger."""
+        return self._key_by_form(word) or self._key_by_known_name(visit, word) or self._key_by_destination(visit, word)
+
+    def _key_by_form(self, word: str) -> SearchKey | None:
+        """Return the first key that has the word among its choices, or whose values look like it."""
         for key in self.keys:
-            if word in key.choices or (key.name in _WORD_PATTERNS and _WORD_PATTERNS[key.name].fullmatch(word)):
+            pattern = _WORD_PATTERNS.get(key.name)
+            if word in key.choices or (pattern and pattern.fullmatch(word)):
                 return key
-        if visit.actor.is_unrestricted:  # the result would reveal names outside a restricted user's scope
-            for kind in (GateKind.HANDLER, GateKind.TENANT):
-                if (named_key := find_key(kind.label, self.keys)) and _is_known(visit, Gate(kind, word)):
-                    return named_key
+        return None
+
+    def _key_by_known_name(self, visit: UserContext, word: str) -> SearchKey | None:
+        """Return the handler or tenant key, if the ledger has a handler or tenant with this name."""
+        if not visit.actor.is_unrestricted:  # the result would reveal names outside a restricted user's scope
+            return None
+        for kind in (GateKind.HANDLER, GateKind.TENANT):
+            if (key := find_key(kind.label, self.keys)) and _is_known(visit, Gate(kind, word)):
+                return key
+        return None
+
+    def _key_by_destination(self, visit: UserContext, word: str) -> SearchKey | None:
+        """Return the destination key for a destination's name, unless the page can search for the word as text."""
         if self.text_help is None and any(name == word for _, name in visit.destinations.values()):
             return find_key("destination", self.keys)
         return None

@@ -133,19 +133,26 @@ def _counts_as_attempt(delivery: DeliverySnapshot, outcome: Outcome) -> bool:
     return own_fault and may_count and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
 
 
+def _deferral_delay(delivery: DeliverySnapshot, outcome: Outcome) -> int:
+    """Return the shortest delay after a deferral, which doubles with each consecutive local fault."""
+    if outcome.category is not Category.OWN_FAULT:
+        return MIN_DEFERRAL
+    is_uncounted = bool(outcome.flags._value_ & _TOLD_TO_WAIT)
+    max_doublings = UNCOUNTED_FAULT_DOUBLINGS if is_uncounted else OWN_FAULT_DOUBLINGS
+    earlier_faults = max(delivery.own_faults, 0)
+    factor: int = 2 ** min(earlier_faults, max_doublings)
+    return MIN_DEFERRAL * factor
+
+
 def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
     """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
-    doublings = 0
-    if outcome.category is Category.OWN_FAULT:
-        limit = UNCOUNTED_FAULT_DOUBLINGS if outcome.flags._value_ & _TOLD_TO_WAIT else OWN_FAULT_DOUBLINGS
-        doublings = min(max(delivery.own_faults, 0), limit)
     return Decision(
         Disposition.WAITING,
         EntryKind.DEFERRAL,
         outcome.category,
         delivery.attempt - 1,
-        delay_us=max(MIN_DEFERRAL << doublings, min_delay_us),
+        delay_us=max(_deferral_delay(delivery, outcome), min_delay_us),
         hold=HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE,
         ambiguous=delivery.ambiguous,
     )

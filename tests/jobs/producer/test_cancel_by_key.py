@@ -5,6 +5,7 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 import psycopg
 import pytest
@@ -28,6 +29,12 @@ on_both_interfaces = pytest.mark.parametrize(
 )
 
 
+class Counts(NamedTuple):
+    cancelled: int = 0
+    running: int = 0
+    finished: int = 0
+
+
 class Refused(Exception):
     pass
 
@@ -43,7 +50,7 @@ def create_producer_role(conn):
 
 @pytest.fixture
 def cancel(request, saas):
-    """Return a function that cancels through one interface, and returns (cancelled, running, finished)."""
+    """Return a function that cancels through one interface, and returns its counts."""
     add_internal(saas, policy=full_policy(max_attempts=3))
     user = ApiUser(Api(saas.app), saas.app.tokens.create("ada", Role.OPERATOR)[0])
 
@@ -74,8 +81,8 @@ def test_cancels_one_key_of_one_tenant_and_lets_its_sequence_continue(saas, canc
     for tenant, key in ((None, ["reminder", 1]), ("acme", None), ("", ["reminder", 1]), ("acme", [])):
         with pytest.raises(Refused):
             cancel(tenant, key)
-    assert [cancel("acme", ["reminder", 1]) for _ in range(2)] == [(1, 0, 0), (0, 0, 1)]
-    assert cancel("acme", "unknown") == (0, 0, 0)
+    assert [cancel("acme", ["reminder", 1]) for _ in range(2)] == [Counts(cancelled=1), Counts(finished=1)]
+    assert cancel("acme", "unknown") == Counts()
     saas.work(after=30)
     saas.work(after="2d")
     assert sorted(saas.received()) == sorted(kept)
@@ -86,8 +93,8 @@ def test_cancels_a_job_also_if_it_was_merged(saas, cancel):
     options = {"tenant": "acme", "policy": JOBS, "allow_unknown": True, "delay": "1h"}
     saas.app.enqueue("mail", key=1, **options)
     saas.app.enqueue("mail", key=2, if_pending="replace", **options)
-    assert [cancel("acme", 1), cancel("acme", 1, "other")] == [(0, 0, 0)] * 2
-    assert [cancel("acme", key, "mail") for key in (1, 2)] == [(1, 0, 0)] * 2
+    assert [cancel("acme", 1), cancel("acme", 1, "other")] == [Counts()] * 2
+    assert [cancel("acme", key, "mail") for key in (1, 2)] == [Counts(cancelled=1)] * 2
 
 
 @on_both_interfaces
@@ -95,8 +102,8 @@ def test_cancels_a_job_also_if_it_was_merged(saas, cancel):
 def test_cancels_by_either_spelling_of_a_key(saas, cancel):
     saas.app.enqueue("mail", key=(1, "2"), tenant="acme", policy=JOBS, allow_unknown=True, delay="1h")
     saas.app.publish("jobs.remind", {}, event_id="3", tenant="acme", delay="1h")
-    assert cancel("acme", "03") == (0, 0, 0)
-    assert [cancel("acme", ["1", 2], "mail"), cancel("acme", 3)] == [(1, 0, 0)] * 2
+    assert cancel("acme", "03") == Counts()
+    assert [cancel("acme", ["1", 2], "mail"), cancel("acme", 3)] == [Counts(cancelled=1)] * 2
 
 
 @on_both_interfaces
@@ -112,7 +119,7 @@ def test_running_delivery_is_not_retried(saas, cancel):
         results = [cancel("acme", 1) for _ in range(2)]
         may_respond.set()
         worker.result()
-    assert (results, saas.app.operations.show(delivery_id).disposition) == ([(0, 1, 0)] * 2, "cancelled")
+    assert (results, saas.app.operations.show(delivery_id).disposition) == ([Counts(running=1)] * 2, "cancelled")
 
 
 @pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
@@ -134,8 +141,8 @@ def test_cancellation_rolls_back_with_the_transaction_and_needs_the_documented_g
     with psycopg.connect(saas.url) as conn, conn.transaction(force_rollback=True):
         role, own_grants = create_producer_role(conn)
         conn.execute(f"{own_grants} SET LOCAL ROLE {role}")
-        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == (1, 0, 0)
-        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1', 'mail')").fetchone() == (0, 0, 0)
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == Counts(cancelled=1)
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1', 'mail')").fetchone() == Counts()
         conn.execute("SELECT redrive.publish('jobs.remind', '{}', '2', 'acme', sequence => 'a')")
     saas.work()
     assert saas.received() == [delivery_id]
@@ -185,8 +192,8 @@ def test_closes_the_dead_letters_of_a_key_even_after_a_newer_job(saas, cancel, o
         saas.app.enqueue("payout", key=key, tenant="acme", **options)
         saas.work()
     count = 2 if options else 1
-    assert cancel("acme", 1, "payout") == (count, 0, 0)
-    assert cancel("acme", 1, "payout") == (0, 0, 1)
+    assert cancel("acme", 1, "payout") == Counts(cancelled=count)
+    assert cancel("acme", 1, "payout") == Counts(finished=1)
     assert [letter.key for letter in saas.app.operations.dead_letters().items] == ["2"]
 
 
@@ -202,7 +209,7 @@ def test_documented_grants_suffice_to_close_a_dead_letter_and_other_roles_cannot
         with pytest.raises(psycopg.errors.InsufficientPrivilege), conn.transaction():
             conn.execute(f"SET LOCAL ROLE {role}; {query}")
         conn.execute(f"{own_grants} SET LOCAL ROLE {role}")
-        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == (1, 0, 0)
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == Counts(cancelled=1)
 
 
 @on_postgres
@@ -212,5 +219,5 @@ def test_role_that_cannot_merge_cancels_a_job_that_another_role_merged(saas):
         role, cancel_grants = create_producer_role(conn)
         conn.execute("SELECT redrive.publish('jobs.index', '1', '7', 'acme', destination => 'jobs', debounce => '1h')")
         conn.execute(f"{cancel_grants} SET LOCAL ROLE {role}")
-        assert conn.execute("SELECT * FROM redrive.cancel('acme', '7')").fetchone() == (1, 0, 0)
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '7')").fetchone() == Counts(cancelled=1)
         conn.rollback()

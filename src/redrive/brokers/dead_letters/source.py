@@ -66,7 +66,13 @@ class DeadLetterSource(NamedTuple):
                 for exchange, pattern in queue.bindings:
                     patterns.setdefault(exchange, []).append(pattern)
         names = sorted({queue.queue for queue in self.origins})
-        return Topology(names, self.queue.dead or "", len(names) > 1, next(iter(defaults), None), bindings)
+        return Topology(
+            queues=names,
+            dead=self.queue.dead or "",
+            shared=len(names) > 1,
+            default=next(iter(defaults), None),
+            bindings=bindings,
+        )
 
     def owner(self, origin: str) -> QueueSettings:
         """Return the configured queue that the broker calls ``origin``, or else the queue being imported."""

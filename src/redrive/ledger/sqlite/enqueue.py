@@ -6,7 +6,7 @@ application's.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, islice
 from typing import Any
 
 from redrive.domain import identity
@@ -198,24 +198,27 @@ def accept_events(
             due_at = event.delayed_until(now)
             deliveries += fan_out if due_at is None else [item._replace(available_at=due_at) for item in fan_out]
             event_seqs += [seq] * len(fan_out)
-    results = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
-    unrouted = {(event.event_type, event.destination) for event, fan_out in events if not fan_out}
-    private = {
-        (name, target)
-        for name, target in unrouted
-        if Subscriptions(tx).is_only_for_jobs(name, is_addressed=target is not None)
+    accepted = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
+    private_types = _find_private_types(tx, [event for event, fan_out in events if not fan_out])
+    results = []
+    for (event, fan_out), seq in zip(events, seqs, strict=True):
+        if seq is None:
+            results.append(_handle_existing_event(tx, now, event, path=path, producer=producer))
+            continue
+        own_deliveries = tuple(islice(accepted, len(fan_out)))  # they were accepted in the order of their events
+        is_private = not fan_out and (event.event_type, event.destination) in private_types
+        results.append(PublishResult(event.event_id, AcceptResult.CREATED, own_deliveries, is_private=is_private))
+    return results
+
+
+def _find_private_types(tx: Tx, events: Sequence[EventToInsert]) -> set[tuple[str, str | None]]:
+    """Return the type and named destination of each event that no tenant's destination can get."""
+    distinct = {(event.event_type, event.destination) for event in events}
+    return {
+        (event_type, destination)
+        for event_type, destination in distinct
+        if Subscriptions(tx).is_only_for_jobs(event_type, is_addressed=destination is not None)
     }
-    return [
-        PublishResult(
-            event.event_id,
-            AcceptResult.CREATED,
-            tuple(next(results) for _ in fan_out),
-            is_private=not fan_out and (event.event_type, event.destination) in private,
-        )
-        if seq is not None
-        else _handle_existing_event(tx, now, event, path=path, producer=producer)
-        for (event, fan_out), seq in zip(events, seqs, strict=True)
-    ]
 
 
 def _accept_event_rows(
