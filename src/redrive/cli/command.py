@@ -355,6 +355,10 @@ def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping
 def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
     """Replace the arguments that an error names, in backticks or at its start, with the command's flags."""
     flags = {param.name: max(param.opts, key=len) for param in ctx.command.params if param.opts[0].startswith("-")}
+    for param in ctx.command.params:
+        is_negated = ctx.params.get(param.name or "") is False and _was_passed(ctx, param.name)
+        if is_negated and param.secondary_opts:  # such as --not-held
+            flags[param.name] = param.secondary_opts[0]
 
     def with_flags(text: str) -> str:
         return re.sub(r"`(\w+)`", lambda span: flags.get(span[1], span[0]), text)
