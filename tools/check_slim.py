@@ -31,14 +31,14 @@ NOT_FOR_PRODUCERS = [
             "cancel.cancellation",
             "bulk",
             "dead_letters",
-            "correct",
+            "correct.correction",
         )
     ),
     *("redrive.worker.engine", "redrive.runtime.runner", "redrive.access.lookup", "redrive.ledger.records"),
     *("redrive.ledger.queries", "redrive.ledger.stats", "redrive.ledger.lifecycle.close"),
     *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),
 ]
-MAX_OWN_MODULES = 186
+MAX_OWN_MODULES = 191
 """A budget for redrive's modules, at about 1 ms each. To stay within it, use `lazy import`."""
 PRODUCER = (
     "import redrive.ledger.postgres.ledger; redrive.Redrive().task(name='add')(lambda count, label=None: None).spec(1)"

@@ -5,6 +5,7 @@ import html
 import re
 import sqlite3
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -19,6 +20,7 @@ from tests.support.policies import full_policy
 from tests.support.wording import mentions
 
 from redrive import JobSpec
+from redrive.access.cursors import issue_cursor
 from redrive.access.denials import DenialRecorder
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
@@ -400,7 +402,8 @@ def test_responses_do_not_reveal_another_tenants_delivery(testbed: ConsoleRig) -
         if outcome is not None:
             testbed.work(outcome)
         assert responses_for(foreign_id) == responses_for("dlv_" + "0" * 26)
-        assert ada.get(f"/deliveries?after={testbed.app.operations.cursor(own_id)}").status_code == 200
+        cursor = testbed.app.ledger.read_sync(partial(issue_cursor, position=own_id))
+        assert ada.get(f"/deliveries?after={cursor}").status_code == 200
 
 
 @pytest.mark.full

@@ -19,7 +19,6 @@ from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.ledger import opening
 lazy from redrive.app import Redrive
 lazy from redrive.cli.remote import RemoteApp
-lazy from redrive.client.insight import RemoteHistory, RemoteInsight
 lazy from redrive.health.why import Insight
 lazy from redrive.jobs.tasks.lazy_imports import describe_import_error, import_lazy_modules
 lazy from redrive.operations.deliveries.service import Operations
@@ -185,12 +184,12 @@ class CliSession:
         return self.backend().operations
 
     @property
-    def insight(self) -> Insight | RemoteInsight:
+    def insight(self) -> Insight:
         """The explanations and statistics of the ledger."""
         return self.backend().insight
 
     @property
-    def history(self) -> History | RemoteHistory:
+    def history(self) -> History:
         """The timelines of events, destinations and replays."""
         return self.backend().history
 

@@ -21,7 +21,7 @@ def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     """
     if hasattr(kind, "_fields_from_json"):
         shown = kind._fields_from_json(shown)
-    if not is_dataclass(kind):  # a named tuple
+    if hasattr(kind, "_fields"):  # a named tuple
         return kind(**shown)
     values = {}
     for name, hint, is_required in _field_specs(kind):

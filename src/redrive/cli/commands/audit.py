@@ -43,7 +43,7 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     now = session.now()
     times = {name: read_past(options[name], now, name) for name in ("since", "until") if name in options}
-    return AuditFilter(**{**options, **times})
+    return AuditFilter(**options | times)
 
 
 def list_(
