@@ -19,6 +19,7 @@ from redrive import Context, Permanent, Policy, Redrive, Retry
 from redrive.domain.limits import Gate
 from redrive.errors import LedgerReadOnly
 from redrive.ledger import opening
+from redrive.ledger.maintenance.swept_databases import read_databases, update_locations
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Clock
@@ -103,6 +104,16 @@ def test_copy_keeps_inherited_limits_their_spent_tokens_and_exemptions(source_ap
     assert copy(source_app, database).code == 0
     with application(database) as new:
         assert enqueue_and_run(new, "after", "acme", "free", "late") == ["acme", "free", "free", "late", "late"]
+
+
+def test_copy_keeps_the_current_and_former_databases_of_sweeps(source_app: Redrive, database: str) -> None:
+    update_locations(source_app.ledger, {"notes": None})
+    update_locations(source_app.ledger, {"notes": "sqlite:///shop.db"}, address="web-1")
+    databases = read_databases(source_app.ledger)
+    assert [stored.is_current for stored in databases] == [False, True]
+    assert copy(source_app, database).code == 0
+    with application(database) as new:
+        assert read_databases(new.ledger) == databases
 
 
 def test_job_continues_from_its_checkpoint_in_the_copy(tmp_path: Path, database: str) -> None:

@@ -1,6 +1,9 @@
-"""The findings that workers store for health reports: overdue erasures and stopped queues."""
+"""The findings that workers store in the ledger: overdue erasures, stopped queues and reuse checks."""
+
+import time
 
 import pytest
+from tests.support.cli_rig import ok
 
 from redrive import Redrive
 from redrive.domain.units import DAY, MINUTE
@@ -54,3 +57,15 @@ def test_queue_stop_keeps_its_start_until_its_reason_changes(app):
     record("backlog", 10)
     assert record("backlog", 20) == [QueueStop("orders", "consuming", "backlog", 10, 20)]
     assert record("paused", 30) == [QueueStop("orders", "consuming", "paused", 30, 30)]
+
+
+def test_clock_repair_keeps_a_reuse_check_from_being_trusted_for_longer(tmp_path):
+    url, tomorrow = f"sqlite:///{tmp_path}/ledger.db", time.time_ns() // 1000 + DAY
+    check = ("notes", "unlink", 0, "done")
+    with Redrive(url, clock=lambda: tomorrow) as ahead:
+        ahead.init()
+        ahead.ledger.transact_sync(lambda tx, now: tx.run(sql("reuse_check_set"), (*check, now)))
+    ok("ledger", "verify", "--repair-clock", "--ledger", url)
+    with Redrive(url) as app:
+        ((checked_at,),) = app.ledger.read_sync(lambda tx: tx.rows(sql("reuse_check_time"), check))
+        assert checked_at <= app.ledger.estimate() < tomorrow
