@@ -9,12 +9,13 @@ import dataclasses
 import enum
 import functools
 import importlib
+import itertools
 import json
 import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -59,25 +60,6 @@ PACKAGES = (
 )
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)
 MISSING = "(no description)"
-INTERNAL = {
-    "AddressPolicy": "check_target judge",
-    "Api": "answer",
-    "Hooks": "registered",
-    "Audit": "recent_activity refuse",
-    "BreakerRules": "open_for window_start",
-    "CleanupPolicies": "close serve_schedules target",
-    "DestinationSettings": "allows_text_keys expiring_secrets filters from_json table target tls to_json",
-    "Destinations": "disable_automatically disable_gone reconcile record_probe",
-    "EndpointTemplate": "apply digest spec",
-    "Limits": "apply",
-    "Operations": "exceeded_limits has_result naming",
-    "Releases": "run step",
-    "Schedules": "rules timing",
-    "SignatureFormat": "key",
-    "Tokens": "create_portal_link",
-    "WorkerSettings": "for_threads recycles runs",
-}
-"""Members meant only for redrive's own packages, by class. The Python API reference omits them."""
 TOPICS = {
     "client": r"client\.",
     "testing": r"testing\.",
@@ -123,6 +105,38 @@ TABLE_OF_CLASS = {
 }
 MIN_SHARED_USES = 4
 """Number of commands with the same option from which the CLI reference describes it only once."""
+SHARED_ARGUMENTS = {
+    "actor": r"(User|Who|Name|Recorded|The caller's name)\b[^.]*\.",
+    "reason": r"(Reason|Explanation) (to record|recorded|for)( in)? the audit log\.",
+}
+"""The arguments that python-api.md describes, and the descriptions that add nothing to that."""
+CONVENTIONS = re.compile(
+    r"Methods block[.;]( (In|from) a coroutine, (call them with|use) `asyncio.to_thread`.)?"
+    r"|Available as `app\.[\w.]+`\.|Time(stamp)?s are (in )?microseconds (UTC|since the Unix epoch)\."
+)
+"""The sentences of docstrings that python-api.md has once for all."""
+USUAL_ERRORS = re.compile(
+    r"NotFound: (The [\w ]+ does not exist|There is no such \w+)(, or the actor may not access it)?\."
+    r"|(InvalidInput|ConfigError): (An?|The) [\w` ]+ is (invalid|malformed|out of range)\."
+    r"|LedgerError: The database cannot be used\."
+)
+"""The errors that python-api.md describes for all methods."""
+MAX_INLINE_SIGNATURE = 116
+MIN_LINKED_WORDS = 10
+"""Length from which a repeated description of an argument or field is replaced by a link to the first."""
+SUBTYPES = {"Gate": ["redrive.domain.limits.LiteralGate"]}
+"""The types that users can pass in place of another, and that no signature names."""
+NEVER_CONSTRUCTED = ("Batch", "Context", "Task")
+"""The exported classes whose instances only redrive creates."""
+OPAQUE_TYPES = ("Ledger",)
+"""The types that users pass on, but whose members may change in any release."""
+DESCRIBED_IN = {
+    "Category": "[categories](../errors.md#categories)",
+    "OutcomeKind": "[outcomes](../errors.md#outcomes)",
+    "QueueSettings": "the [`queues` table](../configuration.md#queues), which is how you pass one",
+    "RetentionPolicy": "the [`cleanup` table](../configuration.md#cleanup), which is how you pass one",
+}
+"""The types whose members another page lists."""
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
 
@@ -374,7 +388,7 @@ class Entry(NamedTuple):
 
     title: str
     topic: str
-    blocks: list[str]
+    item: Any
     owner: str | None = None
     """The title of a method's class."""
 
@@ -383,6 +397,11 @@ class Entry(NamedTuple):
         """The anchor that the section's heading gets."""
         return re.sub(r"[^\w -]", "", self.title).lower().replace(" ", "-")
 
+    @property
+    def is_type(self) -> bool:
+        """Whether the section describes a name that only ``redrive.types`` exports."""
+        return "." not in self.title
+
 
 def topic_of(item: Any) -> str:
     """Return the page that describes a class, function or constant."""
@@ -390,124 +409,219 @@ def topic_of(item: Any) -> str:
     return next(topic for topic, pattern in TOPICS.items() if re.match(pattern, path))
 
 
+def exports(package: str) -> dict[str, Any]:
+    """Return the objects that a package exports, by name."""
+    module = source()[package]
+    names = sorted(module.exports or module.imports, key=lambda name: (name != "Redrive", name))
+    return {name: module[name] for name in names}
+
+
 @functools.cache
 def python_entries() -> list[Entry]:
-    """Describe the exports, the management APIs, and the types that their signatures lead to."""
-    listed: dict[str, Any] = {}
+    """List the exports, the management APIs, and the types that their signatures lead to."""
+    listed: set[str] = set()
     entries: list[Entry] = []
 
-    def add(title: str, item: Any, *, constructor: bool = True) -> None:
-        listed[item.canonical_path] = item
-        entries.append(Entry(title, topic_of(item), list(definition(item, constructor=constructor))))
+    def add(title: str, item: Any) -> None:
+        listed.add(item.canonical_path)
+        entries.append(Entry(title, topic_of(item), item))
         for method in sorted(public(item), key=lambda member: member.name) if item.is_class else ():
-            if method.is_function:
+            if method.is_function and not is_described_once(item, method):
                 topic = topic_of(method if item.name == "Redrive" else item)
-                blocks = list(definition(method))
-                if item.name == "Client" and topic_of(method) == "verbs":
-                    blocks = [f"See [`Redrive.{method.name}`](verbs.md#redrive{method.name})."]
-                entries.append(Entry(f"{title.removeprefix('redrive.')}.{method.name}", topic, blocks, title))
+                entries.append(Entry(f"{title.removeprefix('redrive.')}.{method.name}", topic, method, title))
 
     for package in PACKAGES:
-        module = source()[package]
-        for name in sorted(module.exports or module.imports, key=lambda name: (name != "Redrive", name)):
-            add(f"{package}.{name}", module[name])
+        for name, item in exports(package).items():
+            add(f"{package}.{name}", item)
     for title, cls in services("app", source()["redrive.app.Redrive"], listed):
-        add(title, cls, constructor=False)
-    for cls in sorted(value_types(listed), key=lambda cls: cls.name):
-        module_path = cls.canonical_path.rpartition(".")[0]
-        entries.append(Entry(cls.name, topic_of(cls), [description(cls), f"Defined in `{module_path}`.", fields(cls)]))
-    return entries
+        add(title, cls)
+    described = [entry.item for entry in entries if entry.item.name != "Client" and not is_mirrored(entry.item)]
+    hints = (hint for item in described for hint in hints_of(item))
+    types = reachable_types(hints, leaves=DESCRIBED_IN)
+    unlisted = [item for item in types if item.canonical_path not in listed]
+    return entries + [Entry(item.name, topic_of(item), item) for item in sorted(unlisted, key=lambda item: item.name)]
+
+
+def is_described_once(cls: Any, method: Any) -> bool:
+    """Return whether every record has a method, or the client has inherited it from the library."""
+    return method.name == "as_dict" or (cls.name == "Client" and method.name not in cls.members)
+
+
+def is_mirrored(member: Any) -> bool:
+    """Return whether a member is the client's counterpart of one that the library describes."""
+    return member.parent.name == "Client" and member.name in source()["redrive.app.Redrive"].all_members
 
 
 def services(title: str, owner: Any, listed: Container[str]) -> Iterator[tuple[str, Any]]:
     """Yield the attribute path and class of each API that a class's properties lead to, unless it is listed by then."""
     for member in sorted(public(owner), key=lambda member: member.name):
-        is_service = "property" in member.labels and member.name != "ledger"
+        is_service = "property" in member.labels
         hint = member.returns if member.name == "endpoints" else member.annotation if is_service else None
         for cls in named_types([hint]):
-            if cls.canonical_path not in listed:
+            if cls.canonical_path not in listed and cls.is_class and cls.name not in OPAQUE_TYPES:
                 yield f"{title}.{member.name}", cls
                 yield from services(f"{title}.{member.name}", cls, listed)
 
 
-def value_types(listed: dict[str, Any]) -> list[Any]:
-    """Return the other classes that the listed classes take or return, and the types of those classes' fields."""
-    owners = [cls for cls in listed.values() if cls.is_class]
-    methods = [method for cls in owners for method in public(cls) if method.is_function]
-    hints = [hint for method in methods for hint in (method.returns, *(item.annotation for item in method.parameters))]
-    pending = [*owners, *named_types(hints)]
+def hints_of(item: Any) -> list[Any]:
+    """Return the annotations in the signature of a function, the fields and constructor of a class, or an alias."""
+    if item.is_function:
+        return [item.returns, *(parameter.annotation for parameter in item.parameters)]
+    if not item.is_class:
+        return [item.value] if is_type_alias(item) else []
+    if item.name in OPAQUE_TYPES:
+        return []
+    attribute_hints = [member.annotation for member in public(item) if member.is_attribute]
+    return attribute_hints + (hints_of(init) if (init := constructor(item)) else [])
+
+
+def reachable_types(hints: Iterable[Any], leaves: Container[str] = ()) -> list[Any]:
+    """Return redrive's types that appear in the annotations, and in the fields of all but the ``leaves``."""
     types: dict[str, Any] = {}
+    pending = list(named_types(hints))
     while pending:
-        cls = pending.pop()
-        if types.setdefault(cls.canonical_path, cls) is cls and is_record(cls):
-            field_types = named_types(member.annotation for member in public(cls) if member.is_attribute)
-            pending += [field_type for field_type in field_types if field_type.canonical_path not in types]
-    return [cls for path, cls in types.items() if path not in listed and cls.name[0] != "_"]
+        item = pending.pop()
+        if item.canonical_path not in types:
+            types[item.canonical_path] = item
+            pending += () if item.name in leaves else named_types(hints_of(item))
+            pending += option_bases(item)
+            pending += [source()[path] for path in SUBTYPES.get(item.name, ())]
+    return list(types.values())
 
 
-def is_record(cls: Any) -> bool:
-    """Return whether a class is a dataclass or a named tuple."""
-    return "dataclass" in cls.labels or "NamedTuple" in map(str, cls.bases)
+def public_types() -> dict[str, str]:
+    """Return the path of each type that belongs in ``redrive.types``, by name.
+
+    Those are the types in public signatures, except for the errors and the exports of the other packages.
+    """
+    elsewhere = {name for package in PACKAGES if package != "redrive" for name in exports(package)}
+    used = reachable_types(hint for entry in python_entries() for hint in hints_of(entry.item))
+    return {
+        item.name: item.canonical_path
+        for item in used
+        if item.name not in elsewhere and not item.canonical_path.startswith("redrive.errors.")
+    }
+
+
+@functools.cache
+def result_types() -> set[str]:
+    """Return the names of the types that users receive, and never construct."""
+    functions = [entry.item for entry in python_entries() if entry.item.is_function]
+    returned = {item.name for item in named_types(function.returns for function in functions)}
+    hints = [parameter.annotation for function in functions for parameter in function.parameters]
+    hints += [hint for item in exports("redrive").values() if item.is_class for hint in hints_of(item)]
+    passed = {item.name for item in reachable_types(hints, leaves=returned)} - returned
+    return {entry.title for entry in python_entries() if entry.is_type} - passed - {"Gate", *TABLE_OF_CLASS}
+
+
+@functools.cache
+def outlined_types() -> set[str]:
+    """Return the names of the result types whose members are listed without their descriptions.
+
+    A type is described in full if the manual refers to it, or if the core API returns it.
+    """
+    pages = (page for page in ROOT.glob("docs/**/*.md") if page.parent.name not in ("python", "contributing"))
+    manual = "".join(page.read_text(encoding="utf-8") for page in pages)
+    anchors = set(re.findall(r"python/\w+\.md#(\w+)", manual))
+    core = [entry.item for entry in python_entries() if entry.owner and not entry.owner.startswith("app.")]
+    returned = {item.name for item in named_types(method.returns for method in core)}
+    records = (entry for entry in python_entries() if entry.is_type and entry.item.is_class)
+    undescribed = {entry.title for entry in records if entry.anchor not in anchors}
+    return (undescribed & result_types()) - returned
+
+
+def is_type_alias(item: Any) -> bool:
+    """Return whether an object is a ``type`` statement, or a variable that is named like a class."""
+    return item.is_type_alias or (item.is_attribute and not item.name.isupper() and item.name[0] != "_")
+
+
+def is_option_set(item: Any) -> bool:
+    """Return whether an object is a ``TypedDict``."""
+    return item.is_class and any("TypedDict" in map(str, cls.bases) for cls in (item, *item.mro()))
+
+
+def option_bases(item: Any) -> list[Any]:
+    """Return the option sets that an option set extends."""
+    return item.resolved_bases if is_option_set(item) else []
+
+
+def constructor(cls: Any) -> Any:
+    """Return the hand-written ``__init__`` of a class that users construct, or None."""
+    if cls.name in NEVER_CONSTRUCTED or not any(cls.name in exports(package) for package in PACKAGES):
+        return None
+    init = cls.members.get("__init__")
+    return init if init is not None and init.is_function and init.lineno else None  # 0 if generated
 
 
 def python_topic(topic: str) -> Iterator[str]:
     """Describe the objects of one topic."""
-    titles, anchors = set(), set()
+    titles, anchors, has_types = set(), set(), False
     for entry in python_entries():
         if entry.topic == topic:
+            if entry.is_type and not has_types:
+                has_types = True
+                yield "## Types"
+                yield "Import these from `redrive.types`. See also the [conventions](../python-api.md#conventions)."
             if entry.anchor in anchors:  # a class that is named like a method, such as Task
                 yield f'<a id="{entry.anchor}-class"></a>'
-            yield f"{'###' if entry.owner in titles else '##'} `{entry.title}`"
-            yield from entry.blocks
+            yield f"{'###' if entry.owner in titles or entry.is_type else '##'} `{entry.title}`"
+            yield from definition(entry)
             titles.add(entry.title)
             anchors.add(entry.anchor)
+
+
+@functools.cache
+def link_targets() -> dict[str, str]:
+    """Return the page and anchor of each section, by title."""
+    targets: dict[str, str] = {}
+    for entry in python_entries():
+        target = f"{entry.topic}.md#{entry.anchor}"
+        targets[entry.title] = f"{target}-class" if target in targets.values() else target
+    return targets
+
+
+def link(title: str, label: str | None = None) -> str:
+    """Link to a section."""
+    return f"[`{label or title}`]({link_targets()[title]})"
 
 
 def python_index() -> Iterator[str]:
     """Link to every section."""
     groups: dict[str, dict[str, list[str]]] = {}
-    first_topics: dict[str, str] = {}
     for entry in python_entries():
         owner = entry.owner or entry.title
-        package = owner.rpartition(".")[0]
-        group = (
-            f"Package {package}"
-            if package in PACKAGES
-            else "Management APIs"
-            if package
-            else "Argument and result types"
-        )
-        suffix = "-class" if first_topics.get(entry.anchor) == entry.topic else ""
-        first_topics.setdefault(entry.anchor, entry.topic)
+        package = "redrive.types" if entry.is_type else owner.rpartition(".")[0]
+        group = f"Package {package}" if package.startswith("redrive") else "Management APIs"
         label = entry.title.rpartition(".")[2] if entry.owner else entry.title
-        link = f"[`{label}`]({entry.topic}.md#{entry.anchor}{suffix})"
-        groups.setdefault(group, {}).setdefault(owner, []).append(link)
+        groups.setdefault(group, {}).setdefault(owner, []).append(link(entry.title, label))
     for group, owners in groups.items():
         yield f"## {group}"
+        if group == "Package redrive.types":
+            yield ",\n".join(type_link for (type_link,) in owners.values())
+            continue
         yield "\n".join(
-            f"- {link}" + ":" * bool(methods) + ",".join(f"\n  {method}" for method in methods)
-            for link, *methods in owners.values()
+            f"- {owner_link}" + ":" * bool(methods) + ",".join(f"\n  {method}" for method in methods)
+            for owner_link, *methods in owners.values()
         )
 
 
 def named_types(hints: Iterable[Any]) -> Iterator[Any]:
-    """Yield redrive's classes that appear in type annotations."""
+    """Yield redrive's classes and type aliases that appear in type annotations."""
     for hint in hints:
         for part in hint.iterate(flat=True) if isinstance(hint, griffe.Expr) else ():
             path = "" if isinstance(part, str) else part.canonical_path
             path = path.replace("PolicyField", "ResolvedPolicy")  # the first exists only for type checkers
-            if (
-                path.startswith("redrive.") and "[" not in path and source()[path].is_class
-            ):  # "[" marks a type parameter
-                yield source()[path]
+            if path.startswith("redrive.") and "[" not in path:  # "[" marks a type parameter
+                item = source()[path]
+                if (item.is_class or is_type_alias(item)) and item.name != "_Tenant":
+                    yield item
 
 
 def public(cls: Any) -> list[Any]:
-    """Return a class's public members. Exceptions omit inherited members, which their base class describes."""
+    """Return a class's public members. Exceptions and option sets omit the inherited ones, which their bases list."""
     is_exception = any("Exception" in str(name) for base in cls.mro() for name in base.bases)
-    members = cls.members if is_exception else cls.all_members
-    internal = INTERNAL.get(cls.name, "").split()
-    return [member for name, member in members.items() if name[0] != "_" and name not in internal]
+    members = cls.members if is_exception or is_option_set(cls) else cls.all_members
+    return [member for name, member in members.items() if name[0] != "_"]
 
 
 def default_value(expression: Any, hint: Any, owner: Any) -> Any:
@@ -547,50 +661,183 @@ def declared_options(cls: Any) -> dict[str, Option]:
     return {option.attribute or key: option for key, option in declared.items()}
 
 
-def fields(cls: Any) -> str:
+def descriptions(item: Any) -> dict[str, str]:
+    """Return the descriptions of a function's arguments, or of a class's arguments and fields, by name."""
+    texts = {parameter.name: prose(parameter.description) for parameter in sections(item, "parameters")}
+    if item.is_class:
+        declared = {name: prose(option.description) for name, option in declared_options(item).items()}
+        described = declared | attributes(item)
+        members = [member for member in public(item) if member.is_attribute]
+        texts = {member.name: described.get(member.name) or description(member) for member in members} | texts
+    return {name: " ".join(text.split()) for name, text in texts.items() if text}
+
+
+def is_shared(name: str, text: str) -> bool:
+    """Return whether an argument's description adds nothing to its name or to python-api.md."""
+    if text.lower().removesuffix(".") in (name.replace("_", " "), f"{name} id", f"{name} name"):
+        return True
+    return name in SHARED_ARGUMENTS and re.fullmatch(SHARED_ARGUMENTS[name], text) is not None
+
+
+@functools.cache
+def first_uses() -> dict[tuple[str, str], str]:
+    """Return the title of the first section that has each argument or field with its description."""
+    titles: dict[tuple[str, str], str] = {}
+    unlisted = {*DESCRIBED_IN, *TABLE_OF_CLASS, *outlined_types()}
+    for entry in python_entries():
+        is_listed = entry.item.name not in unlisted and not is_mirrored(entry.item)
+        for argument in descriptions(entry.item).items() if is_listed else ():
+            titles.setdefault(argument, entry.title)
+    return titles
+
+
+def bullets(title: str, labels: Mapping[str, str], texts: Mapping[str, str]) -> str:
+    """List arguments or fields. Those that have no description, or that an earlier section describes, share a line."""
+    lines: list[tuple[list[str], str]] = []
+    for name, label in labels.items():
+        text = texts.get(name, "")
+        first_title = first_uses().get((name, text), title)
+        is_repeated = first_title != title and len(text.split()) >= MIN_LINKED_WORDS
+        text = f"See {link(first_title)}." if is_repeated else text
+        if lines and lines[-1][1] == text:
+            lines[-1][0].append(label)
+        else:
+            lines.append(([label], text))
+    return "\n".join(f"- {join_labels(names)}" + (f": {text}" if text else "") for names, text in lines)
+
+
+def join_labels(labels: Iterable[str]) -> str:
+    """Join labels as code spans. Neighbours of one type share theirs, as in ``first_at, last_at: int``."""
+    spans = []
+    for hint, group in itertools.groupby((label.partition(": ") for label in labels), key=lambda parts: parts[2]):
+        names = [name for name, _, _ in group]
+        spans += [f"{', '.join(names)}: {hint}"] if hint else names
+    return ", ".join(f"`{span}`" for span in spans)
+
+
+def field_label(cls: Any, member: Any) -> str:
+    """Format a field with its type, and with its default if users construct the class."""
+    if not member.annotation and str(member.value) == repr(member.name.lower()):  # a member of a string enum
+        return member.name
+    label = f"{member.name}: {readable(member.annotation)}" if member.annotation else member.name
+    if not member.value or not is_field(cls) or (member.annotation and cls.name in result_types()):
+        return label
+    if option := declared_options(cls).get(member.name):
+        return label if "MISSING" in str(member.value) else f"{label} = {literal(option.default)}"
+    if str(member.value).startswith("field("):
+        return label
+    return f"{label} = {default_value(member.value, member.annotation, member)}"
+
+
+def is_field(cls: Any) -> bool:
+    """Return whether a class's attributes are its fields or enum members."""
+    return "dataclass" in cls.labels or "__init__" not in cls.all_members
+
+
+def readable(code: object) -> str:
+    """Replace the aliases that exist only for type checkers."""
+    return str(code).replace("_Tenant", "str | int").replace("PolicyField", "Policy")
+
+
+def fields(entry: Entry) -> str:
     """List a class's fields, enum members and documented attributes."""
-    declared = declared_options(cls)
-    described = {name: prose(option.description) for name, option in declared.items()} | attributes(cls)
+    cls, texts = entry.item, descriptions(entry.item)
+    if cls.name in outlined_types():
+        texts = {}
+    elif cls.name in TABLE_OF_CLASS:
+        texts = {name: text for name, text in texts.items() if name not in declared_options(cls)}
     arguments = {parameter.name for parameter in sections(cls, "parameters")}
-    lines = []
-    for member in public(cls):
-        text = " ".join((described.get(member.name) or description(member)).split())
-        is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
-        if member.is_attribute and (text or (is_field and member.name not in arguments)):
-            hint = f": {member.annotation}".replace("_Tenant", "str | int") if member.annotation else ""
-            hint = hint.replace("PolicyField", "Policy")
-            has_default = (
-                member.value and is_field and member.name not in declared and not str(member.value).startswith("field(")
-            )
-            default = f" = {default_value(member.value, member.annotation, member)}" if has_default else ""
-            if member.name in declared:
-                is_required = "MISSING" in str(member.value)
-                default = "" if is_required else f" = {literal(declared[member.name].default)}"
-            lines.append(f"- `{member.name}{hint}{default}`" + (f": {text}" if text else ""))
-    return "\n".join(lines)
+    apis = {title.removeprefix("app.") for title in link_targets()} if cls.name == "Redrive" else ()  # have sections
+    labels = {
+        member.name: field_label(cls, member)
+        for member in public(cls)
+        if member.is_attribute and member.name not in arguments and not is_mirrored(member)
+        if member.name in descriptions(cls) or is_field(cls)
+        if "property" not in member.labels or cls.name not in outlined_types()
+    }
+    return bullets(entry.title, {name: label for name, label in labels.items() if name not in apis}, texts)
 
 
-def definition(item: Any, *, constructor: bool = True) -> Iterator[str]:
-    """Describe a class, function or constant."""
-    function = item.members.get("__init__") if item.is_class else item
-    if constructor and function is not None and function.is_function and function.lineno:  # 0 if generated
-        for parameter in function.parameters:
-            parameter.default = default_value(parameter.default, parameter.annotation, function)
-        keyword = "async def" if "async" in function.labels else "def"
-        signature = function.signature(return_type=True).replace("(/, ", "(")  # self is omitted
-        yield f"```python\n{keyword} {signature}: ...\n```"
-    yield description(item) or MISSING
+@functools.cache
+def common_arguments(owner: str | None) -> dict[str, str]:
+    """Return the descriptions of the arguments on which several of a management API's methods agree, by name."""
+    if owner is None or not owner.startswith("app."):
+        return {}
+    methods = [entry.item for entry in python_entries() if entry.owner == owner]
+    uses = Counter(argument for method in methods for argument in descriptions(method).items())
+    common: dict[str, str] = {}
+    for (name, text), count in uses.most_common():
+        if count > 1 and not is_shared(name, text):
+            common.setdefault(name, text)
+    return common
+
+
+def arguments(entry: Entry) -> Iterator[str]:
+    """List the described arguments, and link to the option set that ``**options`` stands for."""
+    texts, common = descriptions(entry.item), common_arguments(entry.owner)
+    names = [parameter.name for parameter in sections(entry.item, "parameters")]
+    labels = {name: name for name in names if not is_shared(name, texts[name]) and common.get(name) != texts[name]}
+    for parameter in entry.item.parameters if entry.item.is_function else ():
+        if str(parameter.annotation).startswith("Unpack["):
+            name, (options,) = f"**{parameter.name}", named_types([parameter.annotation])
+            labels[name], texts[name] = name, f"{texts.get(name, '')} See {link(options.name)}.".strip()
+    yield bullets(entry.title, labels, texts)
+
+
+def signature(function: Any) -> str:
+    """Format a function's signature, as a code block if it needs several lines."""
+    for parameter in function.parameters:
+        parameter.default = default_value(parameter.default, parameter.annotation, function)
+    prefix = "async " if "async" in function.labels else ""
+    text = readable(function.signature(return_type=True)).replace("(/, ", "(")  # self is omitted
+    text = text.replace("actor: str = 'library'", "actor=...")
+    if len(text) <= MAX_INLINE_SIGNATURE:
+        return f"`{prefix}{text}`".replace("'", '"')
+    return f"```python\n{prefix}def {text}: ...\n```"
+
+
+def has_sync_twin(function: Any) -> bool:
+    """Return whether a method is the coroutine form of another, with the same arguments."""
+    twin = function.parent.all_members.get(function.name.removesuffix("_async"))
+    if twin is None or twin.name == function.name or not twin.is_function:
+        return False
+    return [parameter.name for parameter in twin.parameters] == [parameter.name for parameter in function.parameters]
+
+
+def definition(entry: Entry) -> Iterator[str]:
+    """Describe a class, function, type alias or constant."""
+    item = entry.item
+    if is_mirrored(item):
+        yield description(item) or MISSING
+        return
+    function = constructor(item) if item.is_class else item
+    if function is not None and function.is_function and not (entry.owner and has_sync_twin(function)):
+        yield signature(function)
+    if is_type_alias(item):
+        yield f"`{readable(item.value)}`. {description(item)}".strip()
+        return
+    yield CONVENTIONS.sub("", description(item)).strip() or MISSING
     if item.is_class and (bases := [base for base in item.resolved_bases if base.name in source()["redrive"].exports]):
         yield f"Subclass of `{bases[0].name}`."
-    yield table(
-        ("Argument", "Description"),
-        [(f"`{parameter.name}`", prose(parameter.description)) for parameter in sections(item, "parameters")],
-    )
-    if item.is_class:
-        yield fields(item)
-    for kind in ("returns", "yields"):
-        yield from (f"**{kind.title()}:** {prose(section.description)}" for section in sections(item, kind))
-    yield from (f"**Raises** `{raised.annotation}`: {prose(raised.description)}" for raised in sections(item, "raises"))
+    yield from (f"Includes {link(base.name)}." for base in option_bases(item))
+    yield from arguments(entry)
+    if item.name in DESCRIBED_IN:
+        yield f"See {DESCRIBED_IN[item.name]}."
+    elif item.is_class and item.name not in OPAQUE_TYPES:
+        yield fields(entry)
+        if name := TABLE_OF_CLASS.get(item.name):
+            yield f"The [`{name}` table](../configuration.md#{name}) describes the fields."
+    if common := common_arguments(entry.title):
+        yield "Unless a method says otherwise:"
+        yield bullets(entry.title, {name: name for name in common}, common)
+    # Griffe would take the text before a colon for a type.
+    for kind, text in re.findall(
+        r"^(Returns|Yields):\n((?: .*\n?)+)", item.docstring.value if item.docstring else "", re.MULTILINE
+    ):
+        yield f"**{kind}:** {prose(' '.join(text.split()))}"
+    for raised in sections(item, "raises"):
+        if not USUAL_ERRORS.fullmatch(f"{raised.annotation}: {prose(raised.description)}"):
+            yield f"**Raises** `{raised.annotation}`: {prose(raised.description)}"
     yield from (
         f"**{admonition.kind.title()}:** {prose(admonition.contents)}" for admonition in sections(item, "admonition")
     )

@@ -9,6 +9,7 @@ sweep deletes both, after the policy declares invoice lines as children.
 import argparse
 import io
 import os
+import runpy
 import shlex
 import shutil
 import sys
@@ -18,9 +19,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import sqlalchemy as sa
-import typer
-
-from redrive.cli.main import application
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -28,8 +26,6 @@ NOTES = {"harbour-homes": 2000, "oakfield": 900, "northgate": 400, "quayside": 1
 """Number of expired notes per tenant."""
 YOUNG = 50
 """Number of unexpired notes per tenant."""
-COMMAND = typer.main.get_command(application())
-"""The ``redrive`` CLI. Running it in this process is ten times faster than starting subprocesses."""
 
 
 def main() -> int:
@@ -96,9 +92,10 @@ def redrive(*arguments: str, expected: int = 0) -> str:
     """Print and run a command, and return its output."""
     print(f"\n$ {shlex.join(('redrive', *arguments))}", flush=True)
     printed, status = io.StringIO(), 0
+    sys.argv = ["redrive", *arguments]
     try:
         with redirect_stdout(printed):
-            COMMAND.main(list(arguments), prog_name="redrive")
+            runpy.run_module("redrive", run_name="__main__")  # ten times faster than starting a subprocess
     except SystemExit as end:
         status = int(end.code or 0)
     print(printed.getvalue(), end="", flush=True)

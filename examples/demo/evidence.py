@@ -8,10 +8,8 @@ from pathlib import Path
 from checker import check
 
 from redrive import Redrive
-from redrive.domain.delivery import Disposition
-from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.testing.receiver import RecordedRequest, read_log
+from redrive.types import AttemptView, DeliveryFilter, DeliveryView, Disposition
 
 LEDGER = "redrive.db"
 PRODUCER = "producer.jsonl"

@@ -8,7 +8,9 @@ Exits 0 only if the cross-check finds no violation.
 """
 
 import argparse
+import base64
 import hashlib
+import os
 import subprocess
 import sys
 import tempfile
@@ -24,7 +26,6 @@ from scenario import worker_environment as environment
 from redrive import Conflict, Redrive
 from redrive.domain.identity import event_id, to_text
 from redrive.testing.receiver import Receiver, RecordedRequest
-from redrive.webhooks.signing import generate_secret
 
 LIMIT_S = 55.0
 WORKER = Path(__file__).with_name("worker.py")
@@ -54,7 +55,7 @@ def main() -> int:
 def demo(folder: Path) -> tuple[int, str]:
     """Run the demo. Return the exit status and the ID of the delivery whose timeline was shown."""
     started_at = time.monotonic()
-    secret = generate_secret()
+    secret = "whsec_" + base64.b64encode(os.urandom(32)).decode()
     with Receiver(folder, script=ANSWERS, secrets=[secret]) as receiver, application(folder, receiver.port) as app:
         app.init()
         names = register(app, {path[1:]: receiver.url(path) for path in ANSWERS})

@@ -7,11 +7,13 @@ import contextlib
 import logging
 import os
 import secrets
+import socket
 import tempfile
 import threading
 from collections.abc import Iterator
 from dataclasses import replace
 
+import uvicorn
 from sqlalchemy import text
 from starlette.applications import Starlette
 from starlette.requests import Request
@@ -19,7 +21,6 @@ from starlette.responses import JSONResponse
 from starlette.routing import Route
 
 from redrive import AddressPolicy
-from redrive.console.server import AsgiServer
 
 CUSTOMER = "acme"
 ORDER_INTERVAL_S = 20
@@ -35,8 +36,20 @@ async def receive(request: Request) -> JSONResponse:
 @contextlib.contextmanager
 def serve(site: Starlette, port: int) -> Iterator[str]:
     """Serve an application on loopback, on another port if ``port`` is in use, and yield its URL."""
-    with contextlib.closing(AsgiServer(site, "127.0.0.1", port, only=False)) as server:
-        yield server.address
+    try:
+        listener = socket.create_server(("127.0.0.1", port))
+    except OSError:
+        listener = socket.create_server(("127.0.0.1", 0))
+    config = uvicorn.Config(site, lifespan="off", log_config=None, access_log=False, timeout_graceful_shutdown=3)
+    server = uvicorn.Server(config)
+    thread = threading.Thread(target=server.run, args=([listener],))
+    with listener:
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            server.should_exit = True
+            thread.join()
 
 
 def run(receiver_url: str) -> None:
