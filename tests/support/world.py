@@ -78,7 +78,7 @@ class World:
     """``own`` is the caller's tenant, and ``other`` is the tenant that the caller must not reach."""
 
     def __init__(self, ledger, folder, hooks, stack):
-        self.night, self.app, self.url = ledger, ledger.app, ledger.desk.url
+        self.night, self.app, self.url, self.folder = ledger, ledger.app, ledger.desk.url, folder
         self._stack, self._address = stack, None
         self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), frozenset({hooks.port}), allow_http=True)
         self.settings = DestinationSettings(
@@ -144,7 +144,10 @@ class World:
 
     def client(self, role=Role.ADMIN, **limits):
         """Return a client with a new token for the user ``ada``."""
-        return self._stack.enter_context(Client(self.address, self.night.token("ada", role, **limits)))
+        return self.client_with(self.night.token("ada", role, **limits))
+
+    def client_with(self, token):
+        return self._stack.enter_context(Client(self.address, token))
 
     def snapshot(self, tenant):
         """Return everything that the ledger stores about a tenant."""

@@ -18,6 +18,7 @@ from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, Deliv
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.filtering import to_filter_options
 from redrive.operations.replays.preview import Selection
+from redrive.webhooks.settings import DestinationSettings
 
 OPERATIONS = {
     f"{attribute}.{method.__name__}".removeprefix("."): declaration_of(method)
@@ -102,6 +103,7 @@ def cases(world, tenant):
         *calls_with("deliveries", tenant.held, tenant.failure, tenant.running),
         *unfinished,
     ]
+    plain_settings = DestinationSettings(world.settings.url, allow_http=True)
     whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
     ids = (tenant.destination, tenant.dead, tenant.planned, tenant.event)
     return {
@@ -227,7 +229,10 @@ def cases(world, tenant):
         "resume": [*scopes(tenant, **REASON), *calls_with("subject", tenant.held, **REASON)],
         "destinations.test": destination(),
         "plans.create": calls_with("selection", *selections, **REASON),
-        "resend": [{**call, "start": False, **REASON} for call in (resends[0], *resends)],
+        "resend": [
+            *({**call, "start": False, **REASON} for call in (resends[0], *resends)),
+            {"destination": tenant.destination, "include_received": True, **REASON},
+        ],
         "pause": [
             *scopes(tenant, **REASON),
             *calls_with("subject", tenant.held, wait=1, **REASON),
@@ -241,7 +246,7 @@ def cases(world, tenant):
         "plans.approve": replay(**REASON),
         "releases.set_rate": replay(rate=Rate.parse("1/s"), **REASON),
         "releases.halt": replay(**REASON),
-        "releases.resume": replay(attended=True, **REASON),
+        "releases.resume": [*replay(attended=True, **REASON), *replay(**REASON)],
         "releases.halt_all": [REASON],
         "releases.end": calls_with("replay_id", tenant.running, **REASON),
         "releases.start": calls_with("replay_id", tenant.running),
@@ -274,7 +279,7 @@ def cases(world, tenant):
         "tenant_schedules.run": tenant_schedule(at=PAST),
         "tenant_schedules.pause": tenant_schedule(**REASON),
         "tenant_schedules.resume": tenant_schedule(),
-        "tenant_schedules.delete": tenant_schedule(),
+        "tenant_schedules.delete": tenant_schedule(**REASON),
         "sweeps.install": whole_ledger,
         "sweeps.install_sql": whole_ledger,
         "sweeps.uninstall": whole_ledger,
@@ -298,11 +303,16 @@ def cases(world, tenant):
         "tokens.revoke_sessions": [{"tenant": tenant.name}, {"tenant": tenant.name, "user": "bob"}],
         "operations.purge": [{"rules": RetentionRules.parse({"delivered": "1d"})}],
         "operations.repair_clock": whole_ledger,
-        "destinations.set_schema": [{"event_type": "order.paid", "schema": {}, "current": None, "version": 2}] * 2,
+        "destinations.set_schema": [
+            *[{"event_type": "order.paid", "schema": {}, "current": None, "version": 2}] * 2,
+            {"event_type": "order.sent", "schema": {"type": "object"}},
+        ],
         "destinations.add": [
-            {"name": "new", "settings": replace(world.settings, allow_http=True), "tenant": tenant.name}
+            {"name": "new", "settings": replace(world.settings, allow_http=True), "tenant": tenant.name},
+            {"name": "plain", "settings": plain_settings, "tenant": tenant.name},
         ],
         "destinations.update": [
+            {"name": "plain", "settings": replace(plain_settings, excerpt=5), "tenant": tenant.name},
             *destination(settings=replace(world.settings, event_types=("order.*",)), current=world.settings),
             *destination(settings=replace(world.settings, excerpt=5)),
         ],
@@ -317,7 +327,7 @@ def cases(world, tenant):
         "rename_environment": [{"from_environment": "staging"}],
         "erasures.preview": [{"tenant": tenant.name}],
         "erasures.advance": [{"tenant": tenant.name}],
-        "erase_tenant": [{"tenant": tenant.name, "wait": None, **REASON}],
+        "erase_tenant": [{"tenant": tenant.name, "wait": wait, **REASON} for wait in (None, "0s")],
         "erasures.show": [{"tenant": tenant.name}],
         "erasures.unfinished": whole_ledger,
     }
