@@ -89,7 +89,7 @@ COMMANDS = {
     "sweep move-tenant": ["{name} renamed", "renamed {name}"],
     "sweep export": ["notes:2026-08-01T02:00Z"],
     "schedule run": ["{schedule}"],
-    "schedule backfill": ["{schedule} --since 2026-08-02T00:00Z --until 2026-08-02T02:00Z"],
+    "schedule backfill": ["{schedule} --from 2026-08-02T00:00Z --to 2026-08-02T02:00Z"],
     "schedule pause": [f"{{schedule}} {CHANGE}"],
     "schedule resume": ["{schedule}"],
     "schedule remove": [f"{{schedule}} {CHANGE}"],
