@@ -6,7 +6,7 @@ import shlex
 import pytest
 from tests.support.cleanup_rig import POLICY
 from tests.support.cli_rig import ok, run
-from tests.support.commands import all_commands
+from tests.support.commands import all_commands, unknown_commands
 from tests.support.policies import full_policy
 from tests.support.world import leaks
 
@@ -59,11 +59,11 @@ COMMANDS = {
     "replay": each(["{dead}", *FILTERS], f"{CONFIRM} --wait 0s"),
     "replay plan": each(["{dead}", *FILTERS], CHANGE),
     "replay approve": each(REPLAYS, CHANGE),
-    "replay start": ["{planned} --wait 0s"],
+    "replay start": ["{planned}"],
     "replay set-rate": each(REPLAYS, f"1/s {CHANGE}"),
     "replay halt": each([*REPLAYS, "--all"], CHANGE),
-    "replay resume": each(REPLAYS, f"{CHANGE} --wait 0s"),
-    "replay end": each(REPLAYS, CONFIRM),
+    "replay resume": each(REPLAYS, CHANGE),
+    "replay end": each(REPLAYS, CHANGE),
     "replay reject": each(REPLAYS, CHANGE),
     "resume": [*each(SCOPES, "--yes"), *each(["{held}", *REPLAYS], CHANGE)],
     "pause": [*SCOPES, *each(["{waiting}", *REPLAYS], CHANGE)],
@@ -201,6 +201,7 @@ def test_tenant_setting_restricts_every_command_to_that_tenant(world, cli, monke
     for name, variants in COMMANDS.items():
         for variant in variants:
             line = f"{name} {variant.format(**vars(world.other))}"
+            assert not unknown_commands(f"redrive {line}")  # a command that does not parse would prove nothing
             result = run(*shlex.split(line))
             output = result.out + result.err
             if leaks(output, world.other, line) or "Usage:" in output or "unexpected" in output:
