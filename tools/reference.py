@@ -122,7 +122,7 @@ USUAL_ERRORS = re.compile(
 )
 """The errors that python-api.md describes for all methods."""
 MAX_INLINE_SIGNATURE = 116
-MIN_LINKED_WORDS = 10
+MIN_LINKED_WORDS = 8
 """Length from which a repeated description of an argument or field is replaced by a link to the first."""
 SUBTYPES = {"Gate": ["redrive.domain.limits.LiteralGate"]}
 """The types that users can pass in place of another, and that no signature names."""
@@ -719,6 +719,8 @@ def field_label(cls: Any, member: Any) -> str:
     """Format a field with its type, and with its default if users construct the class."""
     if not member.annotation and str(member.value) == repr(member.name.lower()):  # a member of a string enum
         return member.name
+    if (init := constructor(cls)) and member.name in init.parameters:  # the signature has its type and default
+        return str(member.name)
     label = f"{member.name}: {readable(member.annotation)}" if member.annotation else member.name
     if not member.value or not is_field(cls) or (member.annotation and cls.name in result_types()):
         return label
@@ -809,13 +811,20 @@ def definition(entry: Entry) -> Iterator[str]:
     item = entry.item
     if is_mirrored(item):
         yield description(item) or MISSING
-        return
+    elif is_type_alias(item):
+        yield f"`{readable(item.value)}`. {description(item)}".strip()
+    elif item.name in outlined_types():
+        yield fields(entry).removeprefix("- ") or description(item) or MISSING
+    else:
+        yield from full_definition(entry)
+
+
+def full_definition(entry: Entry) -> Iterator[str]:
+    """Describe an object with its signature, arguments, fields and outcomes."""
+    item = entry.item
     function = constructor(item) if item.is_class else item
     if function is not None and function.is_function and not (entry.owner and has_sync_twin(function)):
         yield signature(function)
-    if is_type_alias(item):
-        yield f"`{readable(item.value)}`. {description(item)}".strip()
-        return
     yield CONVENTIONS.sub("", description(item)).strip() or MISSING
     if item.is_class and (bases := [base for base in item.resolved_bases if base.name in source()["redrive"].exports]):
         yield f"Subclass of `{bases[0].name}`."
@@ -830,6 +839,11 @@ def definition(entry: Entry) -> Iterator[str]:
     if common := common_arguments(entry.title):
         yield "Unless a method says otherwise:"
         yield bullets(entry.title, {name: name for name in common}, common)
+    yield from outcomes(item)
+
+
+def outcomes(item: Any) -> Iterator[str]:
+    """Describe a function's result, its errors and its warnings."""
     # Griffe would take the text before a colon for a type.
     for kind, text in re.findall(
         r"^(Returns|Yields):\n((?: .*\n?)+)", item.docstring.value if item.docstring else "", re.MULTILINE

@@ -333,7 +333,7 @@ class Redrive(
     def schedules(self) -> Schedules:
         """API to list, trigger and pause schedules, and to view their history."""
         self._register_policies()
-        return Schedules(self.ledger, self._known_schedules, lambda policy: self.sweeps.describe_problem(policy))
+        return Schedules(self.ledger, self._known_schedules, lambda policy: self.sweeps._describe_problem(policy))
 
     @property
     def dead_letters(self) -> DeadLetters:
@@ -358,7 +358,7 @@ class Redrive(
     @property
     def erasures(self) -> Erasures:
         """API to preview and follow the erasure of a tenant. See also :meth:`erase_tenant`."""
-        return Erasures(self.cleanup_policies.tenant_eraser(), self.cleanup_policies.known)
+        return Erasures(self.cleanup_policies._tenant_eraser(), self.cleanup_policies.known)
 
     # Running workers.
 

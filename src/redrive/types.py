@@ -116,7 +116,6 @@ lazy from redrive.operations.dead_letters.service import DeadLetters
 lazy from redrive.operations.deliveries.hangs import Hangs, Interruption, LiveStack
 lazy from redrive.operations.deliveries.records import PayloadView, RetentionResponse
 lazy from redrive.operations.deliveries.service import Operations
-lazy from redrive.operations.erasure.engine import TenantEraser
 lazy from redrive.operations.erasure.records import ErasureRemainder, TenantErasure
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.operations.limits.naming import Naming
@@ -237,8 +236,8 @@ __all__ = [
     "SeenRetry", "Selection", "SeriesReason", "ServiceRules", "SessionRevocation", "SigningSecret", "StackFrame",
     "StateCount", "StateReason", "StatusExplanation", "StatusView", "StuckReason", "SweepBacklog", "SweepErasure",
     "SweepView", "Sweeps", "TableImpact", "TamperingKind", "Task", "TaskDecorator", "TaskDefaults", "TaskJob",
-    "TenantBacklog", "TenantEraser", "TenantErasure", "TenantFunction", "TenantMoveReport", "TenantScheduleView",
-    "TenantSchedules", "TenantStatistics", "TenantView", "Tenants", "TimelineEntry", "Timeouts", "Timing", "TokenView",
-    "Tokens", "TransportFailure", "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown",
-    "Via", "WhenFull", "WorkBlocker", "WorkerSettings", "WorkerView",
+    "TenantBacklog", "TenantErasure", "TenantFunction", "TenantMoveReport", "TenantScheduleView", "TenantSchedules",
+    "TenantStatistics", "TenantView", "Tenants", "TimelineEntry", "Timeouts", "Timing", "TokenView", "Tokens",
+    "TransportFailure", "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown", "Via",
+    "WhenFull", "WorkBlocker", "WorkerSettings", "WorkerView",
 ]  # fmt: skip

@@ -87,7 +87,7 @@ def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarnes
 @pytest.mark.promise("tokens", "console-closed")
 def test_sign_in_link_works_once_and_expires_after_an_hour(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
-    link, late = tokens.create_sign_in_link("ada", Role.ADMIN), tokens.create_sign_in_link("ada", Role.ADMIN)
+    link, late = tokens._create_sign_in_link("ada", Role.ADMIN), tokens._create_sign_in_link("ada", Role.ADMIN)
     session = tokens.sign_in(link)
     with pytest.raises(Unauthenticated, match="already used"):
         tokens.sign_in(link)
@@ -96,7 +96,7 @@ def test_sign_in_link_works_once_and_expires_after_an_hour(harness: LedgerHarnes
     with pytest.raises(Unauthenticated, match="expired"):
         tokens.sign_in(late)
     harness.pass_time(2 * SESSION_TTL_US)
-    tokens.sign_in(tokens.create_sign_in_link("ada", Role.ADMIN))
+    tokens.sign_in(tokens._create_sign_in_link("ada", Role.ADMIN))
     assert harness.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
 
 

@@ -133,7 +133,7 @@ def test_every_logger_is_redacted():
 @pytest.mark.slow
 def test_access_log_of_a_mounted_console_has_no_link(tmp_path):
     with make_app(tmp_path) as app:
-        link = app.tokens.create_sign_in_link("ada", Role.ADMIN)
+        link = app.tokens._create_sign_in_link("ada", Role.ADMIN)
         handler = logging.StreamHandler(io.StringIO())
         handler.setFormatter(uvicorn.logging.AccessFormatter("%(request_line)s %(status_code)s", use_colors=False))
         logging.getLogger("uvicorn.access").addHandler(handler)

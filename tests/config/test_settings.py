@@ -440,11 +440,11 @@ def test_defaults_match_worker_settings_and_address_policy() -> None:
 def test_threads_default_to_the_number_of_slots(tmp_path: Path) -> None:
     displayed = {name: (value, origin) for name, value, origin in load(environ={}, cwd=tmp_path).items()}
     assert displayed["threads"] == ("slots", DEFAULT)
-    assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 9
+    assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker()._thread_limit == 9
     (tmp_path / "redrive.toml").write_text("threads = 4\n")
-    assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 4
+    assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker()._thread_limit == 4
     reset_settings = load({"threads": "slots"}, environ={}, cwd=tmp_path)
-    assert (reset_settings.threads, reset_settings.worker().thread_limit) == (None, 100)
+    assert (reset_settings.threads, reset_settings.worker()._thread_limit) == (None, 100)
     with pytest.raises(ConfigError, match=r"a whole number.*slots"):
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 

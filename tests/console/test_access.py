@@ -71,7 +71,7 @@ def test_every_page_requires_sign_in(testbed: ConsoleRig) -> None:
 @pytest.mark.promise("console-closed")
 def test_sign_in_link_works_once_and_sign_out_ends_the_session(testbed: ConsoleRig) -> None:
     browser = TestClient(Console(testbed.app), headers=SAME_ORIGIN, follow_redirects=False)
-    link = f"/sign-in/{testbed.app.tokens.create_sign_in_link('ada', Role.ADMIN)}"
+    link = f"/sign-in/{testbed.app.tokens._create_sign_in_link('ada', Role.ADMIN)}"
     assert browser.head(link).status_code == 200, "to look whether it is there uses nothing up"
     response = browser.get(link)
     cookie = response.headers["set-cookie"].lower()

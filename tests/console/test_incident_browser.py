@@ -36,7 +36,7 @@ def test_operator_retries_a_backlog_through_the_console_behind_nginx(
         endpoint.answers["/orders"] = 503
         with behind_nginx(tmp_path) as site, chromium.new_context(ignore_https_errors=True) as context:
             page = context.new_page()
-            page.goto(f"{site.url}/sign-in/{app.tokens.create_sign_in_link('ann', Role.OPERATOR)}")
+            page.goto(f"{site.url}/sign-in/{app.tokens._create_sign_in_link('ann', Role.OPERATOR)}")
             page.wait_for_url(f"{site.url}/")
 
             # Light traffic reaches a long backoff. Heavier traffic then opens the circuit breaker.

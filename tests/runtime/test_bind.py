@@ -199,7 +199,7 @@ def test_default_slots_fit_the_latest_pool(app, pool, settings, expected):
     app.bind(engine_for(PSYCOPG, pool_size=2, max_overflow=0))
     app.worker_settings = replace(app.worker_settings, **settings)
     app.bind(engine_for(PSYCOPG, **pool))
-    assert (app.worker_settings.slots, app.worker_settings.overflow_slots) == expected
+    assert (app.worker_settings.slots, app.worker_settings._overflow_slots) == expected
 
 
 @pytest.mark.slow

@@ -59,7 +59,7 @@ def signed_in_page(
     messages: list[str] = []
     page.on("console", lambda message: messages.append(message.text))
     page.on("pageerror", lambda error: messages.append(str(error)))
-    page.goto(f"{address}/sign-in/{rig.app.tokens.create_sign_in_link(name, role)}")
+    page.goto(f"{address}/sign-in/{rig.app.tokens._create_sign_in_link(name, role)}")
     page.wait_for_url(f"{address}/")
     yield page
     context.close()

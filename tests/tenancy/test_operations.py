@@ -20,8 +20,8 @@ SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
     "operations": "event_payload",
     "releases": "advance",
-    "sweeps": "backlogs describe_failure describe_problem find_policy policy",
-    "tokens": "authenticate create_sign_in_link sign_in sign_out",
+    "sweeps": "backlogs describe_failure find_policy policy",
+    "tokens": "authenticate sign_in sign_out",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""
 

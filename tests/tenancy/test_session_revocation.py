@@ -44,7 +44,7 @@ def shop(request, tmp_path, monkeypatch):
 
 def create_link(app, tenant, user):
     if tenant is CONSOLE:
-        return app.tokens.create_sign_in_link(user, Role.ADMIN)
+        return app.tokens._create_sign_in_link(user, Role.ADMIN)
     return app.endpoints(tenant).portal_link("/", user=user).partition("token=")[2]
 
 

@@ -399,7 +399,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
         enqueue_jobs(app, slots)
         drain(app)
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", slots)]
-    assert (WorkerSettings(slots=7).thread_limit, WorkerSettings(slots=7, threads=3).thread_limit) == (7, 3)
+    assert (WorkerSettings(slots=7)._thread_limit, WorkerSettings(slots=7, threads=3)._thread_limit) == (7, 3)
 
 
 @pytest.mark.promise("deferred-nothing-started")

@@ -58,7 +58,7 @@ class Rig(DatabaseMechanism):
                 settings=SETTINGS,
                 random=self.app._random,
                 sync_extend=self.app.ledger.extend_sync,
-                webhook_slots=SETTINGS.webhook_limit,
+                webhook_slots=SETTINGS._webhook_limit,
             )
             await worker.run(Maintenance([], self.app._random), until_idle=True)
 

@@ -28,7 +28,12 @@ def test_invalid_lease_duration_is_refused(time: Any) -> None:
 
 def test_defaults_apply_and_zero_threads_is_refused() -> None:
     settings = WorkerSettings()
-    assert (settings.slots, settings.children, settings.thread_limit, settings.breaker) == (100, 8, 100, BreakerRules())
+    assert (settings.slots, settings.children, settings._thread_limit, settings.breaker) == (
+        100,
+        8,
+        100,
+        BreakerRules(),
+    )
     with pytest.raises(ConfigError):
         WorkerSettings(threads=0)
 
@@ -61,7 +66,7 @@ def test_registering_a_sync_handler_lowers_the_default_worker_concurrency(
     assert app.worker_settings == WorkerSettings(**options)
     app.handler("sync")(synchronous)
     app.worker_settings = replace(app.worker_settings, poll_s=2)
-    assert (app.worker_settings.slots, app.worker_settings.thread_limit) == (slots, threads)
+    assert (app.worker_settings.slots, app.worker_settings._thread_limit) == (slots, threads)
     app._apply_settings(load({"poll": "3"}, environ={}))
     assert app.worker_settings.slots == slots
     app._apply_settings(load({"slots": "100"}, environ={}))

@@ -227,7 +227,7 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
-    def create_sign_in_link(self, name: str, role: Role) -> str:
+    def _create_sign_in_link(self, name: str, role: Role) -> str:
         """Return the secret for a single-use link that signs in ``name`` with ``role`` and expires in one hour.
 
         This checks no permissions. Use it only for callers with direct database access.

@@ -49,7 +49,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
     try:
         url = (origin or server.address) + prefix
         if sys.stderr.isatty():  # anything else may be a log
-            link = app.tokens.create_sign_in_link(settings.actor, Role.ADMIN)
+            link = app.tokens._create_sign_in_link(settings.actor, Role.ADMIN)
             session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
         else:
             session.out.note(f"console: {url}/ (sign in with a token from redrive token create --role admin)")

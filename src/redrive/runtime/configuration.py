@@ -150,7 +150,7 @@ class Configured(EngineBinding):
     def _is_chosen(self, item: Assignment, own: Any) -> bool:
         """Return whether a value is the choice of the application's code, rather than a default."""
         if item.setting == "slots":
-            return not replace(self._worker, slots=own).has_default_slots
+            return not replace(self._worker, slots=own)._has_default_slots
         is_whole = not item.is_fallback and (item.part is None or item.argument.endswith("address_policy"))
         return (is_whole and item.argument in self._arguments) or own not in (item.default, None, {})
 

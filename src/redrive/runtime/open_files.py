@@ -77,8 +77,8 @@ def _needed_files(settings: WorkerSettings) -> int:
     """Return the open-file limit that webhooks need, in their own slots or in the regular ones."""
     if not settings._runs(WEBHOOK):
         return 0
-    return _RESERVED_FILES + _FILES_PER_SLOT * (settings.webhook_limit or settings.slots)
+    return _RESERVED_FILES + _FILES_PER_SLOT * (settings._webhook_limit or settings.slots)
 
 
 def _wanted_slots(settings: WorkerSettings) -> int:
-    return settings.webhook_limit if settings._runs(WEBHOOK) else 0
+    return settings._webhook_limit if settings._runs(WEBHOOK) else 0

@@ -350,7 +350,7 @@ class _Erasures(Duty):
         ledger, started_at = self._app.ledger, time.monotonic()
         for tenant, due_at in ledger.peek_sync(lambda tx: tx.rows(sql("tenant_erasure_next"))):
             if due_at <= ledger.estimate():
-                self._app.cleanup_policies.tenant_eraser().run_in_worker(tenant, _PURGE_SLICE_S)
+                self._app.cleanup_policies._tenant_eraser().run_in_worker(tenant, _PURGE_SLICE_S)
                 return DutyResult(worked=True, rest_s=time.monotonic() - started_at, again_s=0.0)
         return IDLE
 

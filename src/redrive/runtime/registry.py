@@ -419,5 +419,5 @@ class HandlerRegistry(Producer):
     def _threads(self) -> Threads:
         if self._pool is None:
             settings = self.worker_settings._unfitted()  # workers with different shares of a pool use these threads
-            self._pool = Threads(settings.thread_limit + settings.overflow_slots, "redrive-job")
+            self._pool = Threads(settings._thread_limit + settings._overflow_slots, "redrive-job")
         return self._pool

@@ -118,7 +118,7 @@ class CleanupPolicies(ReportsWrongTypes):
         """Return the database that a policy deletes from."""
         return self._targets.for_policy(self.sweeps.policy(policy))
 
-    def tenant_eraser(self) -> TenantEraser:
+    def _tenant_eraser(self) -> TenantEraser:
         """Return an eraser of tenants that covers the ledger and the archives of current and removed policies."""
         return TenantEraser(self._app.ledger, TenantArchives(self.known, self._app.ledger.estimate))
 

@@ -734,7 +734,7 @@ class Sweeps:
                 return replace(view, problem=f"{view.problem}; {advice}" if view.problem else advice)
             return view
 
-    def describe_problem(self, policy: str) -> str | None:
+    def _describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
         try:
             latest = self.latest(policy, 1) if policy in self._policies else ()

@@ -80,7 +80,9 @@ class CompiledDestination:
         self._secrets = secrets
         self._clock = clock
         target = parse_url(settings.url)
-        self._address_policy = guard.for_service(target.port) if destination.service else settings.address_policy(guard)
+        self._address_policy = (
+            guard._for_service(target.port) if destination.service else settings.address_policy(guard)
+        )
         self.forbidden = False
         try:
             self._address_policy._check_target(target)
@@ -133,7 +135,7 @@ class CompiledDestination:
         """Give a request the settings that its service declares for the job type, and return it."""
         service = self.destination.service
         if service is not None and (rule := service.rule_for(event_type)) is not None:
-            request.timeouts = request.timeouts.for_job(rule.timeout_s)
+            request.timeouts = request.timeouts._for_job(rule.timeout_s)
             request.fresh |= rule.policy.on_unknown is OnUnknown.HOLD
         return request
 

@@ -180,7 +180,7 @@ class AddressPolicy:
                 ) from None
         return cls(tuple(networks), frozenset(allowed_ports), allow_http)
 
-    def for_service(self, port: int) -> AddressPolicy:
+    def _for_service(self, port: int) -> AddressPolicy:
         """Return the policy for a declared service's own URL, which may be private. Link-local ranges stay blocked."""
         return AddressPolicy((*self.allowed_private, *_SERVICE_NETWORKS), frozenset({port}), allow_http=True)
 

@@ -57,7 +57,7 @@ class ServiceDeclaration:
             event_types=self.rules.job_types,
             secrets=tuple(map(SigningSecret, self.secrets)),
             policy=self.policy,
-            timeouts=base.timeouts.for_job(self.rules.timeout_s),
+            timeouts=base.timeouts._for_job(self.rules.timeout_s),
             allow_http=parse_url(base.url).scheme == "http",
             reports_outcomes=True,
         )

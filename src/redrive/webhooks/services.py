@@ -136,7 +136,7 @@ class DeclaredServices:
         if stored_rules is not None and stored_rules.success_status:
             base = replace(base, acknowledge=DEFAULT_ACKNOWLEDGE)
         settings = internal_settings(self._declared[name].applied_to(base))
-        settings._target(self._guard.for_service(parse_url(url).port))
+        settings._target(self._guard._for_service(parse_url(url).port))
         refuse_malformed_secrets(settings, previous)
         return settings
 

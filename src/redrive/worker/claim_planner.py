@@ -86,7 +86,7 @@ class ClaimPlanner:
         self._spare_routes = built_in_routes if settings.spare_slots is None else routes
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._max_size = max(SMALL_CLAIM, settings._unfitted().slots // 2)
-        self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
+        self._batch_size = BatchSize(self._max_size) if settings._has_default_slots else None
         self.prefetcher = Prefetcher(slots, settings.slots)
         """Holds the prefetched jobs. Without the ``prefetch`` setting it observes nothing, so its target stays 0."""
         self._last_plan = ClaimPlan(0, ())
@@ -289,7 +289,7 @@ class ClaimPlanner:
     def _overflow_room(self) -> OverflowRoom | None:
         """Return the room for other jobs, if long attempts fill the regular slots and an overflow slot is free."""
         slots, settings = self._slots, self._settings
-        if not (slots.stuck.long_count and settings.overflow_slots) or slots.free > 0:
+        if not (slots.stuck.long_count and settings._overflow_slots) or slots.free > 0:
             return None
         jobs = (
             entry
@@ -299,7 +299,7 @@ class ClaimPlanner:
             and not (slots.http_only and is_http_job(entry.lease.handler))
         )
         room = overflow_room(
-            jobs, settings.slots, settings.overflow_slots, sorted({*map(handler_of, self.routes())} - {WEBHOOK})
+            jobs, settings.slots, settings._overflow_slots, sorted({*map(handler_of, self.routes())} - {WEBHOOK})
         )
         return room if room.size > 0 else None
 
@@ -331,5 +331,5 @@ class ClaimPlanner:
 
     def _cleanup_capacity(self) -> int:
         """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
-        limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
+        limit = cleanup_slots(min(self._settings.slots, self._settings._thread_limit))
         return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held_leases()))

@@ -668,7 +668,7 @@ class Worker:
         """Write the statistics collected since the last report. This is a maintenance task."""
         stuck = self._slots.stuck
         stuck.scan(self._slots.running.values(), lease_clock())
-        if stuck.long_count and self._settings.overflow_slots:
+        if stuck.long_count and self._settings._overflow_slots:
             self._planner.new_room.set()
         worker_report = self.tally.drain_report()
         if worker_report is not None:

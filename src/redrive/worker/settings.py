@@ -204,18 +204,18 @@ class WorkerSettings:
 
     def _for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
-        return replace(self, slots=SYNC_HANDLER_SLOTS) if self.has_default_slots and self.threads is None else self
+        return replace(self, slots=SYNC_HANDLER_SLOTS) if self._has_default_slots and self.threads is None else self
 
-    def with_default_slots(self, slots: int) -> WorkerSettings:
+    def _with_default_slots(self, slots: int) -> WorkerSettings:
         """Return these settings with another slot count, which is treated as a default rather than as set."""
         return replace(self, slots=_DefaultValue(slots))
 
     def _fitted_to(self, connections: int, *, overflow: int = 0) -> WorkerSettings:
         """Lower the default slots so that each job has one of ``connections``, up to ``overflow`` in overflow slots."""
         connections = max(connections, self.threads or 0)
-        if not self.has_default_slots or self.slots + self.overflow_slots <= connections:
+        if not self._has_default_slots or self.slots + self._overflow_slots <= connections:
             return self
-        overflow = min(overflow, self.overflow_slots)
+        overflow = min(overflow, self._overflow_slots)
         slots = _FittedSlots(min(self.slots, connections - overflow))
         slots.original, slots.overflow = self.slots, overflow
         return replace(self, slots=slots)
@@ -225,19 +225,19 @@ class WorkerSettings:
         return replace(self, slots=self.slots.original) if isinstance(self.slots, _FittedSlots) else self
 
     @property
-    def has_default_slots(self) -> bool:
+    def _has_default_slots(self) -> bool:
         """Whether ``slots`` was left unset."""
         return isinstance(self.slots, _DefaultValue)
 
     @property
-    def webhook_limit(self) -> int:
+    def _webhook_limit(self) -> int:
         """The number of webhooks that can run at once in addition to ``slots``. With 0, they share ``slots`` with jobs.
 
         The open-file limit may lower it further.
         """
         if self.webhook_slots is not None:
             return self.webhook_slots
-        return WEBHOOK_SLOTS if self.has_default_slots and self.spare_slots is None else 0
+        return WEBHOOK_SLOTS if self._has_default_slots and self.spare_slots is None else 0
 
     @property
     def children(self) -> int:
@@ -252,7 +252,7 @@ class WorkerSettings:
         return max(1, self.slots // 5) if self.slots > 1 else 0
 
     @property
-    def overflow_slots(self) -> int:
+    def _overflow_slots(self) -> int:
         """The number of extra slots for other jobs while long ones occupy the default ``slots``."""
         if isinstance(self.slots, _FittedSlots):
             return self.slots.overflow
@@ -260,6 +260,6 @@ class WorkerSettings:
         return self.slots // 4 if is_default and self.threads is None and self.spare_slots is None else 0
 
     @property
-    def thread_limit(self) -> int:
+    def _thread_limit(self) -> int:
         """The effective maximum number of threads for sync handlers, apart from overflow slots."""
         return self.slots + (self.spare_slots or 0) if self.threads is None else self.threads

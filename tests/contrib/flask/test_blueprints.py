@@ -41,7 +41,7 @@ def app(shop):
 
 def test_console_requires_a_token_by_default(shop, app):
     app.register_blueprint(shop.flask_redrive.console(), url_prefix="/ops/jobs")
-    client, form = app.test_client(), {"token": shop.jobs.tokens.create_sign_in_link("ada", Role.VIEWER)}
+    client, form = app.test_client(), {"token": shop.jobs.tokens._create_sign_in_link("ada", Role.VIEWER)}
     assert client.get("/ops/jobs/").location == "/eu/ops/jobs/sign-in"
     assert "flask redrive token create" in re.sub("<.*?>", "", client.get("/ops/jobs/sign-in").text)
     assert client.post("/ops/jobs/sign-in", data=form, headers=OTHER_ORIGIN).status_code == 403

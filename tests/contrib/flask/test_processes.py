@@ -182,7 +182,7 @@ def test_signal_drains_the_worker(shop, name):
 )
 def test_console_works_under_a_preloading_gunicorn_with_a_prefix(shop, worker_class, factory):
     shop.jobs.init()
-    link = shop.jobs.tokens.create_sign_in_link("ada", Role.VIEWER)
+    link = shop.jobs.tokens._create_sign_in_link("ada", Role.VIEWER)
 
     def get(path, **headers):
         with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=TIMEOUT_S)) as connection:

@@ -104,7 +104,7 @@ class DjangoRedrive(Redrive):
             settings = self.worker_settings
             jobs = [job for job in self._handlers.values() if settings._runs(job.name, job.django_queues)]
             has_threads = any(not (job.is_async or job.isolate) for job in jobs)
-            prepare_connections(settings.thread_limit if has_threads else 0, reuse=self.config.reuse_connections)
+            prepare_connections(settings._thread_limit if has_threads else 0, reuse=self.config.reuse_connections)
 
     @property
     def _database_name(self) -> object:

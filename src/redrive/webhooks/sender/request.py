@@ -78,7 +78,7 @@ class Timeouts:
             if not 0 < value <= 86_400:  # also rejects NaN
                 raise InvalidInput(f"timeout {name!r} must be more than 0 and at most 86400 s", param=name)
 
-    def for_job(self, timeout_s: float) -> Timeouts:
+    def _for_job(self, timeout_s: float) -> Timeouts:
         """Return the timeouts of a job, which may use all of its time before it starts to respond."""
         return replace(self, first_byte=timeout_s, total=timeout_s)
 
