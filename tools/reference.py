@@ -811,6 +811,8 @@ def definition(entry: Entry) -> Iterator[str]:
     item = entry.item
     if is_mirrored(item):
         yield description(item) or MISSING
+    elif entry.owner and has_sync_twin(item) and "\n" not in item.docstring.value:
+        yield f"Coroutine form of `{item.name.removesuffix('_async')}`."
     elif is_type_alias(item):
         yield f"`{readable(item.value)}`. {description(item)}".strip()
     elif item.name in outlined_types():

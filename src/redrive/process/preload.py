@@ -26,6 +26,7 @@ WORKER_MODULES: Final = frozenset(
         "redrive.ledger.postgres.migration_runner",
         "redrive.logs",
         "redrive.jobs.producer.batch_draft",
+        "redrive.jobs.tasks.batch",
         "redrive.runtime.checkpoint_store",
         "redrive.runtime.embedded",
         "redrive.operations.cancel.cancellation",

@@ -6,14 +6,14 @@ from typing import Any
 
 from redrive.domain.identity import UNIQUE, Key, Unique, from_text, to_text
 from redrive.errors import NotFound
-from redrive.jobs.batches import Batches
 from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
 from redrive.jobs.producer.producer import Producer
-from redrive.jobs.tasks.batch import Batch
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.batches import PREFIX, get_batch
 from redrive.worker.context import current_context
+lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.producer import batch_draft
+lazy from redrive.jobs.tasks.batch import Batch
 
 
 class BatchRegistry(Producer):

@@ -22,7 +22,7 @@ from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy, omitt
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
-from redrive.worker.jobs import JobHandler
+lazy from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
 _NOT_HELD: Final = HoldReason.NONE

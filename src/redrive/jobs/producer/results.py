@@ -8,7 +8,7 @@ from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.internal import JOB_TYPE_ADVICE, destination_arguments, release_command
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger.limits.admission import queue_full_error
+lazy from redrive.ledger.limits.admission import queue_full_error
 
 _CREATED: Final = AcceptResult.CREATED
 
