@@ -43,7 +43,7 @@ def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: Led
         "ada", Role.OPERATOR, tenants=["zoe", "acme"], event_types=["order.**"], actor="root@host"
     )
     actor = tokens.authenticate(secret)
-    for resolved in (actor, tokens.authenticate(tokens.sign_in(secret), source="console")):
+    for resolved in (actor, tokens.authenticate(tokens._sign_in(secret), source="console")):
         assert (resolved.tenants, resolved.event_types) == ({"acme", "zoe"}, {"order.**"})
     assert (actor, actor.role, actor.source) == ("ada", Role.OPERATOR, "api")
     assert tokens.list() == [view]
@@ -62,24 +62,24 @@ def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: Led
 def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
     secret, view = tokens.create("ada", Role.ADMIN, lasts_us=SESSION_TTL_US + 2 * HOUR)
-    first, second = tokens.sign_in(secret), tokens.sign_in(secret)
+    first, second = tokens._sign_in(secret), tokens._sign_in(secret)
     assert tokens.authenticate(first, source="console") == "ada"
     with pytest.raises(Unauthenticated):
         tokens.authenticate(first)  # a session opens the console, and no API
     with pytest.raises(Unauthenticated):
-        tokens.sign_in(first)
-    tokens.sign_out(first)
+        tokens._sign_in(first)
+    tokens._sign_out(first)
     with pytest.raises(Unauthenticated, match="session was revoked"):
         tokens.authenticate(first, source="console")
     tokens.revoke(view.id, reason="lost", actor="ben")
     with pytest.raises(Unauthenticated, match="revoked"):
         tokens.authenticate(second, source="console")
     with pytest.raises(Unauthenticated, match="token was revoked"):
-        tokens.sign_in(secret)
+        tokens._sign_in(secret)
     short, _ = tokens.create("ada", Role.ADMIN, lasts_us=HOUR)
-    session = tokens.sign_in(short)
+    session = tokens._sign_in(short)
     harness.pass_time(HOUR)
-    for act in (lambda: tokens.authenticate(session, source="console"), lambda: tokens.sign_in(short)):
+    for act in (lambda: tokens.authenticate(session, source="console"), lambda: tokens._sign_in(short)):
         with pytest.raises(Unauthenticated, match="expired"):
             act()
 
@@ -88,15 +88,15 @@ def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarnes
 def test_sign_in_link_works_once_and_expires_after_an_hour(harness: LedgerHarness) -> None:
     tokens = Tokens(harness.ledger)
     link, late = tokens._create_sign_in_link("ada", Role.ADMIN), tokens._create_sign_in_link("ada", Role.ADMIN)
-    session = tokens.sign_in(link)
+    session = tokens._sign_in(link)
     with pytest.raises(Unauthenticated, match="already used"):
-        tokens.sign_in(link)
+        tokens._sign_in(link)
     harness.pass_time(LINK_TTL_US)
     assert tokens.authenticate(session, source="console").role is Role.ADMIN
     with pytest.raises(Unauthenticated, match="expired"):
-        tokens.sign_in(late)
+        tokens._sign_in(late)
     harness.pass_time(2 * SESSION_TTL_US)
-    tokens.sign_in(tokens._create_sign_in_link("ada", Role.ADMIN))
+    tokens._sign_in(tokens._create_sign_in_link("ada", Role.ADMIN))
     assert harness.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
 
 

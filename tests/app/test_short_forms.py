@@ -103,7 +103,7 @@ def test_publish_encodes_values_as_tasks_do(app, publishers):
     for index, publish in enumerate(publishers):
         for name, payload, stored in (("nested", values, expected), ("model", values[-1], expected[-1])):
             publish("order.paid", payload, event_id=(name, index))
-            assert json.loads(app.operations.event_payload("default", (name, index))[1]) == stored
+            assert json.loads(app.operations._event_payload("default", (name, index))[1]) == stored
 
 
 def test_publish_refuses_values_that_json_would_lose(publishers):

@@ -115,7 +115,7 @@ def check_events(shop: Shop) -> None:
         event = shop.app.publish("order.paid", {"order": 1}, event_id=key, tenant="acme", **options)
         expected = "evt_" + reference_base32(reference_id("event", ("acme", (stored_key,))))
         assert (event.id, event.created) == (expected, False)
-        assert shop.app.operations.event_payload("acme", key) == ("application/json", b'{"order":1}')
+        assert shop.app.operations._event_payload("acme", key) == ("application/json", b'{"order":1}')
         with pytest.raises(Conflict):
             shop.app.publish("order.paid", {"order": 0}, event_id=key, tenant="acme")
 

@@ -45,7 +45,7 @@ def test_unfinished_work_of_0_8_0_completes(
             assert evidence.changes(before, app) == []
             audit_report = app.audit.verify()
             assert audit_report.ok, "the audit log spans two changes of the environment"
-            session = app.tokens.sign_in(link.partition("token=")[2], source="portal")
+            session = app.tokens._sign_in(link.partition("token=")[2], source="portal")
             assert app.tokens.authenticate(session, source="portal").read_only
 
             with shop["build"](clock=clock)[0] as web:  # accepts the recorded URL, and sends nothing

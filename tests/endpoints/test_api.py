@@ -95,7 +95,7 @@ def test_customer_manages_an_endpoint_over_http(saas):
     assert staff.get("/endpoints", 422)["param"] == "tenant"
     assert staff.get(f"/destinations/{endpoint['id']}")["is_endpoint"]
     link = staff.post("/endpoints/portal-link", tenant="acme", portal_url="/portal")["url"]
-    assert saas.app.tokens.sign_in(link.removeprefix("/portal/login?token="), source="portal")
+    assert saas.app.tokens._sign_in(link.removeprefix("/portal/login?token="), source="portal")
     assert customer.post(f"{path}/remove") == {"removed": True}
     customer.get(path, 404)
 
@@ -336,7 +336,7 @@ def test_tenants_staff_see_endpoint_actions_in_the_audit_log_and_timeline(saas, 
 def test_client_creates_read_only_links_and_acts_as_a_read_only_customer(saas, connect):
     acme = connect(Role.ADMIN).endpoints("acme")
     link = acme.portal_link("/webhooks", read_only=True)
-    session = saas.app.tokens.sign_in(link.partition("token=")[2], source="portal")
+    session = saas.app.tokens._sign_in(link.partition("token=")[2], source="portal")
     viewer = saas.app.tokens.authenticate(session, source="portal")
     endpoint = acme.create(saas.hooks.url("/"))
     assert acme.get(endpoint, actor=viewer).id == endpoint.id

@@ -152,9 +152,9 @@ def test_retention_keeps_an_erased_event_until_its_last_delivery_is_deleted(saas
     purge(saas, "2d", delivered="1d", identity="1d")
     publish(saas)
     saas.work()
-    assert (len(saas.received()), saas.app.operations.event_payload("acme", "personal")[1]) == (4, b"")
+    assert (len(saas.received()), saas.app.operations._event_payload("acme", "personal")[1]) == (4, b"")
     assert purge(saas, "1d", cancelled="1d", identity="1d").cancelled == 2
-    assert saas.app.operations.event_payload("acme", "personal") is None
+    assert saas.app.operations._event_payload("acme", "personal") is None
 
 
 @pytest.mark.slow

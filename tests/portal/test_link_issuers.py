@@ -39,7 +39,7 @@ def test_portal_token_cannot_sign_in_or_sign_staff_out(shop):
     secret, _ = shop.app.tokens.create("shop", Role.PORTAL, tenants=["acme"])
     for source in ("console", "portal"):
         with pytest.raises(Unauthenticated):
-            shop.app.tokens.sign_in(secret, source=source)
+            shop.app.tokens._sign_in(secret, source=source)
 
 
 def test_other_roles_cannot_act_as_the_portal_role(shop):

@@ -73,7 +73,7 @@ def test_staff_cannot_be_read_only():
 
 
 def test_holder_cannot_turn_a_read_only_secret_into_a_full_one(shop):
-    session = shop.app.tokens.sign_in(token_of(shop.acme.portal_link("/", read_only=True)), source="portal")
+    session = shop.app.tokens._sign_in(token_of(shop.acme.portal_link("/", read_only=True)), source="portal")
     assert shop.app.tokens.authenticate(session, source="portal").read_only
     with pytest.raises(Unauthenticated):
         shop.app.tokens.authenticate(f"portal_{session.partition('_')[2]}", source="portal")

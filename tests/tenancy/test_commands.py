@@ -370,7 +370,7 @@ def test_sweep_plans_and_reports_list_only_the_selected_tenant(world, cli, monke
 def test_portal_link_opens_only_the_named_tenant(world, cli):
     for flags in ((), ("--read-only",)):
         url = ok("token", "portal-link", "/portal", "--tenant", "acme", *flags, "-o", "json").json["url"]
-        session = world.app.tokens.sign_in(url.partition("token=")[2], source="portal")
+        session = world.app.tokens._sign_in(url.partition("token=")[2], source="portal")
         visitor = world.app.tokens.authenticate(session, source="portal")
         assert (visitor.tenants, visitor.read_only) == ({"acme"}, bool(flags))
 

@@ -240,7 +240,7 @@ def test_customer_cannot_use_the_console_or_read_metrics(tenants):
     app = tenants.app
     token = app.tokens.create("ada", Role.CUSTOMER, tenants=["acme"])[0]
     link, used_link = (app.endpoints("acme").portal_link("/").partition("token=")[2] for _ in range(2))
-    session = app.tokens.sign_in(used_link, source="portal")
+    session = app.tokens._sign_in(used_link, source="portal")
     browser = TestClient(Console(app), headers=SAME_ORIGIN, follow_redirects=False)
     for secret in (token, link, session):
         assert browser.post("/sign-in", data={"token": secret}).status_code == 401

@@ -18,10 +18,9 @@ RESTRICTED = Actor("ada", Role.ADMIN, tenants=frozenset({"acme"}))
 SEVERAL = Actor("ada", Role.ADMIN, tenants=frozenset({"acme", "default"}))
 SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
-    "operations": "event_payload",
     "releases": "advance",
-    "sweeps": "backlogs describe_failure find_policy policy",
-    "tokens": "authenticate sign_in sign_out",
+    "sweeps": "backlogs policy",
+    "tokens": "authenticate",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""
 

@@ -71,7 +71,7 @@ def test_only_the_selected_links_and_sessions_are_revoked(shop, interface):
             create_link(app, "acme", "bob")
             shop.clock.advance("13h")  # expired links and sessions are not counted
             links = {key: create_link(app, *key) for key in VISITORS}
-            sessions = {key: app.tokens.sign_in(create_link(app, *key), source=source(key[0])) for key in VISITORS}
+            sessions = {key: app.tokens._sign_in(create_link(app, *key), source=source(key[0])) for key in VISITORS}
             if interface == "library":
                 actor = Actor("ada", Role.ADMIN, tenants=tenants and frozenset(tenants))
                 result = app.tokens.revoke_sessions(**arguments, reason="left", actor=actor)
@@ -81,7 +81,7 @@ def test_only_the_selected_links_and_sessions_are_revoked(shop, interface):
                 ) as client:
                     result = client.tokens.revoke_sessions(**arguments, reason="left")
             assert (result.links, result.sessions) == (len(expected), len(expected))
-            for method, secrets in ((app.tokens.sign_in, links), (app.tokens.authenticate, sessions)):
+            for method, secrets in ((app.tokens._sign_in, links), (app.tokens.authenticate, sessions)):
                 assert {key for key, secret in secrets.items() if is_refused(method, secret, key[0])} == expected
             entry = app.audit.list().items[0].entry
             assert (entry.action, entry.actor, entry.reason) == ("token.sessions_revoked", "ada", "left")
@@ -119,7 +119,7 @@ def test_sign_in_that_is_under_way_does_not_survive_revocation(shop, database, m
         shop.application() as other_server,
         psycopg.connect(database, autocommit=True) as observer,
     ):
-        session = executor.submit(shop.app.tokens.sign_in, link, source="portal")
+        session = executor.submit(shop.app.tokens._sign_in, link, source="portal")
         assert link_used.wait(60)
         revocation = executor.submit(other_server.tokens.revoke_sessions, tenant="acme")
         while not revocation.done() and not observer.execute(waiting).fetchall():
@@ -138,5 +138,5 @@ def test_links_and_sessions_of_the_previous_release_are_revoked(tmp_path):
         app.init()
         assert app.tokens.authenticate(session, source="portal") == "bob"
         app.tokens.revoke_sessions(tenant="äcme", user="bob")
-        assert is_refused(app.tokens.sign_in, link, "äcme")
+        assert is_refused(app.tokens._sign_in, link, "äcme")
         assert is_refused(app.tokens.authenticate, session, "äcme")

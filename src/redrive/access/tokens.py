@@ -246,7 +246,7 @@ class Tokens:
             "operator",
         )
 
-    def sign_in(self, secret: str, *, source: str = "console") -> str:
+    def _sign_in(self, secret: str, *, source: str = "console") -> str:
         """Exchange a token or a single-use link for a session secret, valid for up to 12 hours.
 
         Only customers can sign in to the source ``portal``, and only staff to any other.
@@ -278,7 +278,7 @@ class Tokens:
         )  # reject without a write
         return self._ledger.transact_sync(write, "operator")
 
-    def sign_out(self, secret: str) -> None:
+    def _sign_out(self, secret: str) -> None:
         """End the session with this secret. Does nothing if it has already ended."""
 
         def write(tx: Tx, now: int) -> None:

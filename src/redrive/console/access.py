@@ -97,7 +97,7 @@ class Access:
             TooMuchWaiting: The secret is invalid, and this address has already failed ten times this minute.
         """
         try:
-            return self._app.tokens.sign_in(secret)
+            return self._app.tokens._sign_in(secret)
         except Unauthenticated:
             minute, address = int(time.monotonic() // 60), request.client.host if request.client else ""
             if minute != self._minute:

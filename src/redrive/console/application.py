@@ -362,7 +362,7 @@ class Console:
         try:
             await self._access.check_page(request, "sign out")
             if secret := request.cookies.get(self._access.cookie):
-                await run_in_threadpool(self._app.tokens.sign_out, secret)
+                await run_in_threadpool(self._app.tokens._sign_out, secret)
         except RedriveError as exc:
             return await run_in_threadpool(_error_response, context, exc)
         self._access.set_cookie(request, response, self._access.cookie, "", 0)

@@ -87,7 +87,7 @@ class PortalAccess:
 
     def use_link(self, token: str) -> tuple[str, Customer]:
         """Exchange a link's token for a session secret and its visitor. Raises :class:`Unauthenticated`."""
-        session = self._app.tokens.sign_in(token, source=SOURCE)
+        session = self._app.tokens._sign_in(token, source=SOURCE)
         return session, self._session_customer(session)
 
     def open_session(self, request: Request, response: Response, session: str, account: str) -> None:
@@ -101,7 +101,7 @@ class PortalAccess:
     def close_sessions(self, request: Request, response: Response, account: str | None) -> None:
         """End the browser's sessions of one account, or of all accounts if it is None, and delete their cookies."""
         for name in self._sessions(request, account):
-            self._app.tokens.sign_out(request.cookies[name])
+            self._app.tokens._sign_out(request.cookies[name])
             set_cookie(request, response, name, "", 0, self.origin)
 
     def _sessions(self, request: Request, account: str | None) -> dict[str, Customer]:

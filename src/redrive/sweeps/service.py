@@ -120,7 +120,7 @@ class Sweeps:
             raise unknown_policy(name, self._policies)
         return self._policies[name]
 
-    def find_policy(self, name: str) -> RetentionPolicy | None:
+    def _find_policy(self, name: str) -> RetentionPolicy | None:
         """Return a policy by name, or None if it is not configured. A sweep can outlive its policy."""
         return self.policy(name) if name == OWN_RETENTION else self._policies.get(name)
 
@@ -767,13 +767,13 @@ class Sweeps:
                 next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0) :
             ]
             return
-        policy, target = self.find_policy(sweep.partition(":")[0]), self._target_of(sweep)
+        policy, target = self._find_policy(sweep.partition(":")[0]), self._target_of(sweep)
         with translate_errors(), target.read_transaction(snapshot=True) as db:
             rows = None if policy is None else target.rows(policy)
             yield from report.tenant_results(db, policy, rows, sweep, self._delivery_state, after)
 
     @translate_errors()
-    def describe_failure(self, one: SweepView) -> str | None:
+    def _describe_failure(self, one: SweepView) -> str | None:
         """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
         if ledger_retention.is_retention_run(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None

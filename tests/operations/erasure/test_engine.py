@@ -92,15 +92,15 @@ def test_first_transaction_ends_access_and_pauses_work(rig):
     tokens, tenant = rig.app.tokens, 'a%", "ü'
     own, _ = tokens.create("own", Role.ADMIN, tenants=[tenant])
     shared, _ = tokens.create("shared", Role.ADMIN, tenants=[tenant, "zenith"])
-    shared_session = tokens.sign_in(shared)
+    shared_session = tokens._sign_in(shared)
     link, used_link = (tokens._create_portal_link("user", tenant, 10**9) for _ in range(2))
-    session = tokens.sign_in(used_link, source="portal")
+    session = tokens._sign_in(used_link, source="portal")
     for name in (tenant, "zenith"):
         rig.app.enqueue("job", key=1, tenant=name)
     rig.start(tenant)
     for use, secret, source in (
         (tokens.authenticate, own, "api"),
-        (tokens.sign_in, link, "portal"),
+        (tokens._sign_in, link, "portal"),
         (tokens.authenticate, session, "portal"),
     ):
         with pytest.raises(Unauthenticated):

@@ -309,7 +309,7 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
     if session.api_client is not None or not is_json_type(content_type):  # the API cannot look up an event's payload
         return body
     try:
-        stored_event = session.operations.event_payload(session.tenant, key)
+        stored_event = session.operations._event_payload(session.tenant, key)
         if stored_event is not None and stored_event[0] == content_type:
             stored_json, new_json = (canonical_json(parse_json_bytes(payload)) for payload in (stored_event[1], body))
             return stored_event[1] if stored_json == new_json else body

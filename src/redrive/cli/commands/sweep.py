@@ -275,7 +275,7 @@ def report(
     if html is not None:
         proof = None if view.policy == OWN_RETENTION else sweeps.verify(sweep)
         app = session.app()
-        text = page(app.sweeps.find_policy(view.policy), view, tenants, proof, app.environment, session.now())
+        text = page(app.sweeps._find_policy(view.policy), view, tenants, proof, app.environment, session.now())
         try:
             html.write_text(text, encoding="utf-8")
         except OSError as exc:

@@ -141,7 +141,7 @@ def list_sweeps(visit: UserContext) -> Response:
     histories = {view.name: schedules.history(view.name, limit=max(run_limit, _RECENT_RUNS)) for view in views}
     rules = {view.name: schedules._rules(view.name) for view in views}
     rows = [_schedule_row(visit, view, histories[view.name], rules[view.name]) for view in views]
-    failures = {sweep.id: visit.app.sweeps.describe_failure(sweep) if sweep.problem else None for sweep in sweeps}
+    failures = {sweep.id: visit.app.sweeps._describe_failure(sweep) if sweep.problem else None for sweep in sweeps}
     runs = _merge_runs(histories, sweeps, failures, rules)
     return visit.page(
         "sweeps.html",
@@ -271,7 +271,7 @@ def show(visit: UserContext) -> Response:
     require_permission(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
-    policy = sweeps.find_policy(view.policy)
+    policy = sweeps._find_policy(view.policy)
     verb = "swept" if policy is None else "deleted" if policy.deletes else "updated"
     tenants, query = sorted(sweeps.tenants(view.id), key=_problems_first), TENANT_SEARCH.params(visit)
     totals = {name: sum(getattr(tenant, name) for tenant in tenants) for name in _TOTALS}

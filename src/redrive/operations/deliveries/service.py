@@ -338,7 +338,7 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
+    def _event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
         """Return (content type, bytes) of the event that ``tenant`` published with ``key``, or None if not found."""
         rows = self._ledger.read_sync(
             lambda tx: [
