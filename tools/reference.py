@@ -561,7 +561,7 @@ def python_topic(topic: str) -> Iterator[str]:
             if entry.is_type and not has_types:
                 has_types = True
                 yield "## Types"
-                yield "Import these from `redrive.types`. See also the [conventions](../python-api.md#conventions)."
+                yield "Import these from `redrive.types`."
             if entry.anchor in anchors:  # a class that is named like a method, such as Task
                 yield f'<a id="{entry.anchor}-class"></a>'
             yield f"{'###' if entry.owner in titles or entry.is_type else '##'} `{entry.title}`"
@@ -792,6 +792,7 @@ def signature(function: Any) -> str:
         parameter.default = default_value(parameter.default, parameter.annotation, function)
     prefix = "async " if "async" in function.labels else ""
     text = readable(function.signature(return_type=True)).replace("(/, ", "(")  # self is omitted
+    text = re.sub(r"(\*, )?actor: str = 'library'(?=\))", "actor=...", text)
     text = text.replace("actor: str = 'library'", "actor=...")
     if len(text) <= MAX_INLINE_SIGNATURE:
         return f"`{prefix}{text}`".replace("'", '"')

@@ -305,7 +305,7 @@ class Redrive(
 
         Every process returns the same values, so scrape only one.
         """
-        backlogs = dict if self._cleanup_policies is None and not self._pending_policies else self.sweeps.backlogs
+        backlogs = dict if self._cleanup_policies is None and not self._pending_policies else self.sweeps._backlogs
         return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:

@@ -18,8 +18,7 @@ RESTRICTED = Actor("ada", Role.ADMIN, tenants=frozenset({"acme"}))
 SEVERAL = Actor("ada", Role.ADMIN, tenants=frozenset({"acme", "default"}))
 SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
-    "releases": "advance",
-    "sweeps": "backlogs policy",
+    "sweeps": "policy",
     "tokens": "authenticate",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""

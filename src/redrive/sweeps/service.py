@@ -745,7 +745,7 @@ class Sweeps:
         state = "awaits confirmation" if latest[0].awaits_confirmation else "is incomplete"
         return f"{latest[0].id} {state}: {latest[0].problem}"
 
-    def backlogs(self) -> Mapping[str, SweepBacklog | None]:
+    def _backlogs(self) -> Mapping[str, SweepBacklog | None]:
         """Return each enabled policy's overdue rows and last complete sweep, or None where they are unavailable."""
         return self._monitor.read(name for name, policy in self._policies.items() if policy.enabled)
 

@@ -419,7 +419,7 @@ def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_
         scenario.work()
     assert states(scenario, tenant="zoe") == ["delivered"]
     assert [obstacle.code for obstacle in releases.obstacles(plan)] == ["disabled"]
-    assert [releases.advance(), releases.advance()] == [True, False]
+    assert [releases._advance(), releases._advance()] == [True, False]
 
 
 @sqlite_only

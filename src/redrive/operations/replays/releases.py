@@ -399,7 +399,7 @@ class Releases:
             elapsed_s += pause_s
             pause_s = self._driver.step_all(elapsed_s, force=not elapsed_s).pause_s
 
-    def advance(self) -> bool:
+    def _advance(self) -> bool:
         """Advance every active replay once, and return whether a worker that exits when idle should keep running.
 
         It should if a replay made progress or has more to send. Without progress, first sleep until a step is due.
