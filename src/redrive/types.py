@@ -23,7 +23,6 @@ lazy from redrive.domain.identity import Key, KeyPart, Unique
 lazy from redrive.domain.job_options import RetryOn
 lazy from redrive.domain.limits import Gate, GateKind, Limit, LiteralGate, Rate, WhenFull
 lazy from redrive.domain.message import MessageMetadata
-lazy from redrive.domain.metrics import SweepBacklog
 lazy from redrive.domain.ordering import OnDead, OrderKey
 lazy from redrive.domain.outcome import Category, ExceptionText, Flag, Outcome, OutcomeKind
 lazy from redrive.domain.pending import IfPending
@@ -234,10 +233,10 @@ __all__ = [
     "Role", "Route", "RowHold", "Rule", "SandboxDelivery", "SandboxRequest", "Schedule", "ScheduleView", "Schedules",
     "ScopeOptions", "SearchPage", "SecretRef", "SeenCancellation", "SeenDeadLetters", "SeenPlan", "SeenRecovery",
     "SeenRetry", "Selection", "SeriesReason", "ServiceRules", "SessionRevocation", "SigningSecret", "StackFrame",
-    "StateCount", "StateReason", "StatusExplanation", "StatusView", "StuckReason", "SweepBacklog", "SweepErasure",
-    "SweepView", "Sweeps", "TableImpact", "TamperingKind", "Task", "TaskDecorator", "TaskDefaults", "TaskJob",
-    "TenantBacklog", "TenantErasure", "TenantFunction", "TenantMoveReport", "TenantScheduleView", "TenantSchedules",
-    "TenantStatistics", "TenantView", "Tenants", "TimelineEntry", "Timeouts", "Timing", "TokenView", "Tokens",
-    "TransportFailure", "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown", "Via",
-    "WhenFull", "WorkBlocker", "WorkerSettings", "WorkerView",
+    "StateCount", "StateReason", "StatusExplanation", "StatusView", "StuckReason", "SweepErasure", "SweepView",
+    "Sweeps", "TableImpact", "TamperingKind", "Task", "TaskDecorator", "TaskDefaults", "TaskJob", "TenantBacklog",
+    "TenantErasure", "TenantFunction", "TenantMoveReport", "TenantScheduleView", "TenantSchedules", "TenantStatistics",
+    "TenantView", "Tenants", "TimelineEntry", "Timeouts", "Timing", "TokenView", "Tokens", "TransportFailure",
+    "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown", "Via", "WhenFull", "WorkBlocker",
+    "WorkerSettings", "WorkerView",
 ]  # fmt: skip
