@@ -164,7 +164,8 @@ class Sweeps:
             database: Install only in this database, a URL or ``env:NAME``. By default, in every policy's database.
             forget: Names of deleted or edited policies. Their hold sources and references that no policy declares any
                 more stop protecting rows, and their unused triggers are removed. Each such source is audited.
-            allow_published: Install even if a publication includes redrive's tables.
+            allow_published: Install even if a publication includes redrive's tables. Create them on its
+                subscribers first.
             actor: Recorded in the audit log.
         """
 

@@ -1,27 +1,22 @@
 """``sweep suggest``, ``check``, ``install`` and ``uninstall``: draft, check, install and uninstall cleanup policies."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import command
+from redrive.cli.command import Yes, command
 from redrive.cli.commands.sweep_output import print_findings, print_impact, print_rehearsal
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
+from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.checks.check import by_severity
 
 EXIT_BLOCKED = 5
 NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"
 _Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
-_Database = Annotated[
-    str | None,
-    typer.Option(
-        "--database", help="Only this database, as a URL or env:NAME (default: every policy's)", metavar="URL"
-    ),
-]
 
 
 def suggest(
@@ -95,27 +90,7 @@ def check(
     return EXIT_BLOCKED if failed_policies else 0
 
 
-def install(
-    session: CliSession,
-    sql: _Sql = False,
-    database: _Database = None,
-    forget: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--forget",
-            help="End the legal holds and references that this deleted or edited policy no longer declares, and remove"
-            " their triggers (repeatable)",
-            metavar="POLICY",
-        ),
-    ] = None,
-    allow_published: Annotated[
-        bool,
-        typer.Option(
-            "--allow-published",
-            help="Install even if a publication includes redrive's tables. Create them on its subscribers first",
-        ),
-    ] = False,
-) -> int | None:
+def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> int | None:
     """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent.
 
     Then prints the errors and warnings of sweep check, which do not change the exit status.
@@ -123,11 +98,12 @@ def install(
     Example: redrive sweep install --dry-run
     """
     sweeps = session.app(handlers=True).sweeps
+    allow_published = options.pop("allow_published", False)
     if sql:
-        return _print_sql(session, sweeps.install_sql(database=database, forget=forget or ()))
-    if current_dry_run() is not None and (script := sweeps.install_sql(database=database, forget=forget or ())):
+        return _print_sql(session, sweeps.install_sql(**options))
+    if current_dry_run() is not None and (script := sweeps.install_sql(**options)):
         describe_change("create or upgrade redrive's tables and triggers; --sql prints the statements", sql=script)
-    policy_names = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
+    policy_names = sweeps.install(**options, allow_published=allow_published, actor=session.actor)
     problems = []
     for name in policy_names:
         try:
@@ -147,29 +123,14 @@ def install(
     return 0
 
 
-def uninstall(
-    session: CliSession,
-    sql: _Sql = False,
-    database: _Database = None,
-    force: Annotated[
-        bool,
-        typer.Option(
-            "--force",
-            help="Uninstall despite unfinished sweeps, archived rows, pending jobs or other applications' policies."
-            " Deletes archived rows even if they are under legal hold",
-        ),
-    ] = False,
-    reason: Annotated[
-        str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")
-    ] = None,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation")] = False,
-) -> int | None:
+def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, yes: Yes = False) -> int | None:
     """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives.
 
     Example: redrive sweep uninstall --reason 'policy retired' --dry-run
     """
     sweeps = session.app(handlers=True).sweeps
-    script = sweeps.uninstall_sql(database=database, force=force)
+    reason = options.pop("reason", None)
+    script = sweeps.uninstall_sql(**options)
     if sql:
         return _print_sql(session, script)
     removed = False
@@ -181,7 +142,7 @@ def uninstall(
                 hint="nothing was changed; to proceed, pass --all-tenants",
             )
         session.out.confirm("drop redrive's triggers and tables, and delete all sweep receipts and archives?", yes=yes)
-        removed = sweeps.uninstall(**without_none(database=database), force=force, reason=reason, actor=session.actor)
+        removed = sweeps.uninstall(**options, reason=reason, actor=session.actor)
     if session.out.is_table:
         session.out.line("uninstalled" if removed else "nothing is installed")
     else:
@@ -201,5 +162,5 @@ def register(app: typer.Typer) -> None:
     """Register this module's commands."""
     command(app, "sweep suggest")(suggest)
     command(app, "sweep check")(check)
-    command(app, "sweep install", changes=True)(install)
-    command(app, "sweep uninstall", settings=("actor",), changes=True)(uninstall)
+    operation_command(app, "sweep install", install, Sweeps.install)
+    operation_command(app, "sweep uninstall", uninstall, Sweeps.uninstall)
