@@ -65,8 +65,7 @@ TOPICS = {
     "testing": r"testing\.",
     "integrations": r"(contrib|console|portal|api|receiver)\.",
     "errors": r"errors\.",
-    "verbs": r"operations\.(context|filtering|cancel\.|retry\.|pause\.pauses|show\.subjects|limits\.scopes"
-    r"|recover\.(entry|recovery))",
+    "verbs": r"operations\.(context|(cancel|retry|pause)\.|(recover|resend|correct|show)\.entry)",
     "sweeps": r"sweeps\.|runtime\.sweep_handlers",
     "webhooks": r"(webhooks|endpoints)\.|runtime\.webhook_registry|.*\.(publish\w*|endpoints|Publication)$",
     "jobs": r"jobs\.(?!producer\.producer)|worker\.(?!settings|queues)"
@@ -111,7 +110,7 @@ SHARED_ARGUMENTS = {
 }
 """The arguments that python-api.md describes, and the descriptions that add nothing to that."""
 CONVENTIONS = re.compile(
-    r"Methods block[.;]( (In|from) a coroutine, (call them with|use) `asyncio.to_thread`.)?"
+    r"Methods block[.;]( (In|in|from) a coroutine, (call them with|use) `asyncio.to_thread`.)?"
     r"|Available as `app\.[\w.]+`\.|Time(stamp)?s are (in )?microseconds (UTC|since the Unix epoch)\."
 )
 """The sentences of docstrings that python-api.md has once for all."""
@@ -527,7 +526,7 @@ def outlined_types() -> set[str]:
     returned = {item.name for item in named_types(method.returns for method in core)}
     records = (entry for entry in python_entries() if entry.is_type and entry.item.is_class)
     undescribed = {entry.title for entry in records if entry.anchor not in anchors}
-    return (undescribed & result_types()) - returned
+    return (undescribed & result_types()) - returned - DESCRIBED_IN.keys()
 
 
 def is_type_alias(item: Any) -> bool:
@@ -718,7 +717,7 @@ def join_labels(labels: Iterable[str]) -> str:
 def field_label(cls: Any, member: Any) -> str:
     """Format a field with its type, and with its default if users construct the class."""
     if not member.annotation and str(member.value) == repr(member.name.lower()):  # a member of a string enum
-        return member.name
+        return str(member.name)
     if (init := constructor(cls)) and member.name in init.parameters:  # the signature has its type and default
         return str(member.name)
     label = f"{member.name}: {readable(member.annotation)}" if member.annotation else member.name

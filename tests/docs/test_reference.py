@@ -35,6 +35,14 @@ def test_the_python_reference_shows_default_values_and_omits_internal_methods_an
     assert "`DESTINATION = 2`" in section("reference/python/operations.md", "`GateKind`")
 
 
+def test_the_python_reference_links_to_shared_options_and_names_no_internal_module() -> None:
+    recover = section("reference/python/verbs.md", "`Redrive.recover`")
+    assert "**options: Unpack[RecoveryOptions]" in recover
+    assert "(verbs.md#recoveryoptions)" in recover
+    assert "`allow_in_doubt: bool`" in section("reference/python/verbs.md", "`RecoveryOptions`")
+    assert not re.findall(r"redrive\.(?:domain|ledger|operations|jobs|worker|runtime)\.\w+", python_reference())
+
+
 def test_the_python_reference_describes_every_method_that_the_manual_names() -> None:
     pages = python_reference()
     services = set(re.findall(r"^## `(app\.[\w.]+)`", pages, re.MULTILINE))
