@@ -74,7 +74,7 @@ class DeliveryView(Record):
     started_at: int | None
     lease_expires_at: int | None
     effect: str = EffectVerdict.NONE
-    """Whether the delivery has taken effect: ``none``, ``in_doubt`` or ``applied``. See ``redrive.domain.effect``."""
+    """Whether the delivery has taken effect: ``none``, ``in_doubt`` or ``applied``."""
     last_error: str | None = None
     """Name of the exception class that caused :attr:`last_category`, if any."""
     last_status: int | None = None
