@@ -95,7 +95,14 @@ AUDIT_DETAILS = {
 }
 """The target and recorded values of audit actions. Each key lists the actions that share a row."""
 
-AUDIT_WRITERS = {"append_audit": 3, "set_state": 6, "_audit": 0, "_audit_view": 2, "_change_audited": 0}
+AUDIT_WRITERS = {
+    "append_audit": 3,
+    "set_state": 6,
+    "_audit": 0,
+    "_audit_view": 2,
+    "change_audited": 1,
+    "_audit_batch": 2,
+}
 """The functions that write an audit entry, and the position of their action argument."""
 
 COMPUTED_ACTIONS = {

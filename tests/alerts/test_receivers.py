@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -74,7 +75,9 @@ def test_check_reports_a_refused_notice_until_it_is_sent_or_cancelled(url, hooks
         (result,) = (result for result in results if result["check"] == "alerts")
         return result
 
-    clock, hooks.answers[SECRET_PATH] = Clock(), 400
+    # The commands use the real time, and cancel only the dead letters that exist by then.
+    start = datetime.now(UTC) - timedelta(days=2, minutes=5) if ending == "expired" else None
+    clock, hooks.answers[SECRET_PATH] = Clock(start), 400
     with create_app(url, clock, alerts=hooks.url(SECRET_PATH)) as app:
         app.init()
         survey_after(app, clock, 0, 40)

@@ -289,7 +289,7 @@ def test_console_replays_to_another_queue_and_corrects_and_resends_a_message(sqs
 
             path = f"/deliveries/{newest_dead_letter()}/correct"
             assert re.search(r">\s*1</textarea>", browser.post(path, data={"load": ""}).text)
-            corrected = browser.post(path, data={"payload": "one", "reason": "typo", "settled": "on"}).url.path
+            corrected = browser.post(path, data={"payload": "one", "reason": "typo", "allow_in_doubt": "on"}).url.path
             assert [item["Body"] for item in until(sqs.receive)] == ["one"]
             until(lambda: "/resends/new?delivery=" in browser.get(corrected).text)
             submit(f"/resends/new?delivery={corrected.rpartition('/')[2]}")

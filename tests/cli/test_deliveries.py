@@ -76,15 +76,12 @@ def test_timeline_records_the_cli_as_the_source_of_a_duplicate(folder: Path) -> 
 
 
 @pytest.mark.slow
-def test_cli_idempotency_keys_distinguish_types_and_multi_part_keys(folder: Path) -> None:
+def test_cli_idempotency_keys_match_by_their_text_and_parts(folder: Path) -> None:
     def enqueue_with(*key: str) -> str:
         return str(ok("enqueue", "work", *key, "--app", "shop:app", "-o", "json").json["delivery"])
 
-    assert enqueue_with("--key", "5") == enqueue_with("--key-json", '"5"')
-    assert (
-        len({enqueue_with("--key", "5"), enqueue_with("--key-json", "5"), enqueue_with("--key", "a", "--key", "b")})
-        == 3
-    )
+    assert enqueue_with("--key", "5") == enqueue_with("--key-json", '"5"') == enqueue_with("--key-json", "5")
+    assert len({enqueue_with("--key", "5"), enqueue_with("--key", "05"), enqueue_with("--key", "a", "--key", "b")}) == 3
     assert enqueue_with("--key", "a", "--key", "b") == enqueue_with("--key-json", '["a", "b"]')
     for bad in ("1.5", "{}", "null", "[]", "nonsense", '""'):
         assert (run("enqueue", "work", "--key-json", bad, "--app", "shop:app").code, bad) == (2, bad)

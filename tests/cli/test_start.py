@@ -103,13 +103,13 @@ def test_config_prints_every_value_and_its_origin(folder: Path) -> None:
     table = ok("config").out.splitlines()
     assert table[0].split() == ["SETTING", "VALUE", "FROM"]
     assert [line.split()[0] for line in table[1:]] == list(NAMES)
-    assert table[5].split() == ["slots", "5", "redrive.toml"]
+    assert table[6].split() == ["slots", "5", "redrive.toml"]
 
 
 @pytest.mark.promise("job-few-threads")
 def test_config_shows_the_default_slot_count(folder: Path) -> None:
     def slots(*options: str) -> list[str]:
-        return ok("config", *options).out.splitlines()[5].split(maxsplit=2)
+        return ok("config", *options).out.splitlines()[6].split(maxsplit=2)
 
     name, value, origin = slots()
     assert (name, value) == ("slots", "100")
@@ -448,12 +448,12 @@ threaded.handler("a")(lambda context, payload: None)
     assert settings["lease"] == {"value": 60.0, "origin": "app own_workers:app"}
     assert settings["reap"] == {"value": 1.0, "origin": "default"}
     table = ok("config", "--app", "own_workers:app", "--lease", "9s").out.splitlines()
-    assert [" ".join(line.split()) for line in table[5:7]] == [
+    assert [" ".join(line.split()) for line in table[6:8]] == [
         "slots 40 app own_workers:app",
         "lease 9 s flag --lease",
     ]
     table = ok("config", "--app", "own_workers:threaded").out.splitlines()
-    assert table[5].split(maxsplit=2) == ["slots", "16", "app own_workers:threaded"]
+    assert table[6].split(maxsplit=2) == ["slots", "16", "app own_workers:threaded"]
 
 
 @pytest.mark.parametrize(

@@ -107,7 +107,7 @@ def test_replay_is_paused_resumed_and_cancelled_by_id(app: Redrive) -> None:
 def test_options_that_an_id_would_ignore_are_refused(app: Redrive) -> None:
     for line, param in {
         "pause mail": "id",
-        "pause dlv_1 --for 1h": "for",
+        "pause dlv_1 --for 1h": "duration",
         "resume rdr_1 --all": "everything",
         "recover flr_1 dlv_1": "id",
         "recover flr_1 --not-ambiguous": "ambiguous",

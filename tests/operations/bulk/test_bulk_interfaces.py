@@ -197,8 +197,8 @@ def test_console_corrects_a_payload(testbed: ConsoleRig) -> None:
     form = {"payload": '{\r\n"n": "</textarea>"}', "reason": "typo"}
     unchecked = browser.post(path, data=form)
     assert (unchecked.status_code, unchecked.text.count("</textarea>")) == (409, 1)
-    assert browser.post(path, data={**form, "payload": "{", "settled": "on"}).status_code == 422
-    created = browser.post(path, data={**form, "settled": "on"}).url.path.rpartition("/")[2]
+    assert browser.post(path, data={**form, "payload": "{", "allow_in_doubt": "on"}).status_code == 422
+    created = browser.post(path, data={**form, "allow_in_doubt": "on"}).url.path.rpartition("/")[2]
     assert testbed.app.operations.payload(created)[1] == b'{\n"n": "</textarea>"}'
 
 

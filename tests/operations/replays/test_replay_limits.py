@@ -133,7 +133,7 @@ def test_destination_history_says_when_it_omits_older_dead_letters_and_replays(
     for delivery in (first, second):
         start_replay(harness, selection_of(delivery))
     dead_letter_note, replay_note = (
-        entry.text for entry in History(harness.ledger).dead_letters("job") if entry.kind == "cut"
+        entry.text for entry in History(harness.ledger).destination("job") if entry.kind == "cut"
     )
     assert mentions(dead_letter_note, "2 dead letters", "redrive dead list --destination job")
     assert mentions(replay_note, "2 replays", "redrive replay list")

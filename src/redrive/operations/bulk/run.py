@@ -150,7 +150,7 @@ class BulkRun[B: BulkBatch](ABC):
         """Return whether a seq still belongs to the selected delivery. A failover can give it to a newer one."""
         return row.accepted_at <= self._selected_at if self._ids is None else row.id in self._ids
 
-    def _audit(self, tx: Tx, now: int, action: str, rows: Sequence[BulkCandidate], **extra_details: str) -> None:
+    def _audit_batch(self, tx: Tx, now: int, action: str, rows: Sequence[BulkCandidate], **extra_details: str) -> None:
         details = {"deliveries": len(rows), "selection": describe(self._deliveries), **extra_details}
         target = rows[0].id if len(rows) == 1 else "deliveries"
         tenant = tenant_of_deliveries(tx, (row.seq for row in rows))

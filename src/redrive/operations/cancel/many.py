@@ -115,4 +115,4 @@ class BulkCancellation(BulkRun[_CancelBatch]):
                 for row in unfinished
             ]
             cancel(tx, now, states, self._actor, reason)
-            self._audit(tx, now, "deliveries.cancelled", unfinished)
+            self._audit_batch(tx, now, "deliveries.cancelled", unfinished)

@@ -106,7 +106,7 @@ class EarlyRetry(BulkRun[_RetryBatch]):
     def _apply(self, tx: Tx, now: int, batch: _RetryBatch, reason: str) -> None:
         if batch.changed:
             reschedule(tx, now, batch.due_times, actor=self._actor, reason=reason)
-            self._audit(tx, now, "deliveries.retried", batch.changed, rate=str(self._rate))
+            self._audit_batch(tx, now, "deliveries.retried", batch.changed, rate=str(self._rate))
 
     def _schedule(
         self, batch: _RetryBatch, row: BulkCandidate, scopes: Sequence[limit_scopes.LimitView], now: int
