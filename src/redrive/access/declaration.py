@@ -66,7 +66,6 @@ class RouteDeclaration:
             value for ``after``.
         page_size: Default ``limit`` of a route that splits a whole list or an iterator into pages.
         names: The parameter names of the arguments that are sent under another name.
-        omits: The optional arguments that only the library accepts.
         removes_with: If None removes a setting, the parameter that lists the names of the settings to remove.
         waits_with: Argument with the time to wait for a conflict to end. The client repeats the request for that long,
             because an open request would occupy the server's thread and exceed timeouts.
@@ -87,7 +86,6 @@ class RouteDeclaration:
     cursor: Callable[[Any], str] | None = None
     page_size: int = 50
     names: Mapping[str, str] = frozendict()
-    omits: tuple[str, ...] = ()
     removes_with: str | None = None
     waits_with: str | None = None
     needs_all_tenants: bool = False

@@ -16,6 +16,7 @@ from redrive.errors import (
     RedriveError,
     Unauthenticated,
 )
+from redrive.wire.errors import error_classes
 
 ERROR_TYPES: Final = {
     401: "unauthenticated",
@@ -122,18 +123,12 @@ def error_headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
 
 def explain_error_code(code: str) -> dict[str, Any]:
     """Return the documentation of an error code, or raise :class:`NotFound`."""
-    for error_class in _walk_subclasses(RedriveError):
+    for error_class in error_classes():
         if error_class.code == code:
             status = error_class.http_status
             text = (inspect.getdoc(error_class) or "").partition("\n\n")[0].replace("\n", " ")
             return {"code": code, "type": ERROR_TYPES.get(status, "invalid_request"), "status": status, "message": text}
     raise NotFound("unknown error code", param="code")
-
-
-def _walk_subclasses(error_class: type[RedriveError]) -> Iterator[type[RedriveError]]:
-    yield error_class
-    for subclass in error_class.__subclasses__():
-        yield from _walk_subclasses(subclass)
 
 
 SCHEMA: Final[dict[str, Any]] = {

@@ -120,8 +120,14 @@ OPTIONS_WITH_VALUE: Final = frozenset(
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt")]
 UnusedYes = Annotated[bool, typer.Option("--yes", "-y", help="Has no effect, because this command never prompts")]
 Reason = Annotated[str, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
-WhyNot = Annotated[str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
+OptionalReason = Annotated[
+    str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")
+]
 """An optional ``--reason``, for commands that change state but do not require one."""
+ReasonOrPreview = Annotated[
+    str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
+]
+"""The ``--reason`` of a command that only shows a preview without one."""
 
 
 def _process_value(param: Any, ctx: Any, value: Any) -> Any:

@@ -4,7 +4,7 @@ import base64
 import json
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self, cast
@@ -19,6 +19,7 @@ from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.policy import policy_table
+from redrive.domain.selectors import without_none
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name
 from redrive.errors import InvalidInput
@@ -317,11 +318,9 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "version": None if event.version is None else check_event_version(event.version),
         "channels": list(read_channels(event.channels)) or None,
         **_ordering_fields(None, event.sequence, event.on_dead),
+        "occurred_at": _encode_time(event.occurred_at),
     }
-    return (
-        _without_none({**fields, **_ownership_fields(event), "occurred_at": _encode_time(event.occurred_at)})
-        | payload_fields
-    )
+    return without_none(**fields, **_ownership_fields(event)) | payload_fields
 
 
 def _encode_job(spec: JobSpec) -> dict[str, Any]:
@@ -341,7 +340,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "metadata": options.metadata and json.loads(options.metadata),
     }
     nullable = {"key": _encode_key(spec.key), "payload": spec.payload}
-    return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | nullable
+    return without_none(**fields, **_ownership_fields(spec), **timing, policy=policy) | nullable
 
 
 def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead | None) -> dict[str, Any]:
@@ -353,10 +352,6 @@ def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: 
 
 def _encode_member(spec: JobSpec, tenant: str) -> dict[str, Any]:
     return _encode_job(replace(spec, tenant=tenant) if spec.tenant == "default" else spec)
-
-
-def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value is not None}
 
 
 def _ownership_fields(submission: Event | JobSpec) -> dict[str, Any]:

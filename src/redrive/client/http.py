@@ -16,8 +16,10 @@ from redrive import errors
 from redrive.client.pool import ClientConnectionPool
 from redrive.domain.actor import Actor, Role, has_limited_scope
 from redrive.domain.payload import canonical_json
+from redrive.domain.selectors import without_none
 from redrive.errors import ConfigError, LedgerUnavailable, RedriveError, TooMuchWaiting
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
+from redrive.wire.errors import error_classes
 lazy from redrive.client.proxy import ClientProxy
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 
@@ -30,6 +32,9 @@ _PROXY_HINTS: Final[Mapping[int, str]] = {
     407: "check the user name and password in the egress proxy's URL",
     413: "send a smaller request, or raise the proxy's body size limit (client_max_body_size in nginx)",
     429: "send fewer requests, or raise the proxy's rate limit",
+}
+_ERROR_BY_CODE: Final = {
+    error_class.code: error_class for error_class in error_classes() if error_class.__module__ == errors.__name__
 }
 _ERROR_BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
     401: errors.Unauthenticated,
@@ -108,11 +113,9 @@ class Http:
             if after is None:
                 return
 
-    def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
-        """Like :meth:`send`, but omit the fields that are None."""
-        return self.send(
-            method, path, {name: value for name, value in body.items() if value is not None}, repeat=repeat
-        )
+    def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False) -> Any:
+        """Send a POST request like :meth:`send`, without the fields that are None."""
+        return self.send("POST", path, without_none(**body), repeat=repeat)
 
     def send(
         self,
@@ -201,19 +204,6 @@ def _query_values(value: Any) -> Sequence[str]:
     if isinstance(value, Mapping):
         return (canonical_json(value).decode(),)
     return tuple(map(str, value)) if isinstance(value, list | tuple) else (str(value),)
-
-
-def _walk_subclasses(error_class: type[RedriveError]) -> Iterator[type[RedriveError]]:
-    yield error_class
-    for subclass in error_class.__subclasses__():
-        yield from _walk_subclasses(subclass)
-
-
-_ERROR_BY_CODE: Final = {
-    error_class.code: error_class
-    for error_class in _walk_subclasses(RedriveError)
-    if error_class.__module__ == errors.__name__
-}
 
 
 def _api_error(status: int, document: Any, error_by_code: Mapping[str, type[RedriveError]]) -> RedriveError | None:

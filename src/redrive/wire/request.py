@@ -76,8 +76,7 @@ class RestRequest:
         self.result_type = type_hints(method)["return"]
         self.placeholders: list[str] = re.findall(r"{(\w+)}", self.route.path)
         """The names in the path, which stand for the method's first arguments."""
-        omitted = (*self.route.omits, self.route.waits_with)
-        fields = [field for field in request_fields(method).values() if field.name not in omitted]
+        fields = [field for field in request_fields(method).values() if field.name != self.route.waits_with]
         self.condition = next((field for field in fields if ETag in field.types), None)
         """The argument that is sent as If-Match, if any."""
         fields = [field for field in fields if field is not self.condition]

@@ -206,10 +206,6 @@ class WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
         return replace(self, slots=SYNC_HANDLER_SLOTS) if self._has_default_slots and self.threads is None else self
 
-    def _with_default_slots(self, slots: int) -> WorkerSettings:
-        """Return these settings with another slot count, which is treated as a default rather than as set."""
-        return replace(self, slots=_DefaultValue(slots))
-
     def _fitted_to(self, connections: int, *, overflow: int = 0) -> WorkerSettings:
         """Lower the default slots so that each job has one of ``connections``, up to ``overflow`` in overflow slots."""
         connections = max(connections, self.threads or 0)

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, Reason, ReasonOrPreview, Yes, check_reason, command
 from redrive.cli.destination_setup import (
     check_address,
     load_proxy,
@@ -51,7 +51,7 @@ def add(
     options: dict[str, Any],
     name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
     url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
 ) -> int | None:
     """Register a webhook destination.
 
@@ -89,7 +89,7 @@ def change(
     clear: Annotated[
         list[str] | None, typer.Option("--clear", help="Setting to reset to its default, such as headers; repeatable")
     ] = None,
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
 ) -> int | None:
     """Change a destination's settings.
 
@@ -284,7 +284,7 @@ def _active_pauses(session: CliSession, destination: Destination) -> list[PauseV
     return load_pauses(session).for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
 
 
-def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
+def probe(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
     """Send a test event of type redrive.test to a destination.
 
     Exits with 1 if the event is not delivered. The test creates no delivery, is not retried and never disables the
@@ -329,7 +329,7 @@ def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
     return f"not delivered: {status_text}, which means {meaning} for {name}"
 
 
-def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
+def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
     """Enable a destination and release its held deliveries.
 
     Example: redrive destination enable orders --reason 'receiver fixed'
@@ -379,9 +379,7 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
 def remove(
     session: CliSession,
     name: Name,
-    reason: Annotated[
-        str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
-    ] = None,
+    reason: ReasonOrPreview = None,
     yes: Yes = False,
 ) -> int | None:
     """Remove a destination permanently and cancel its pending deliveries.
@@ -440,7 +438,7 @@ def rotate_secret(
     overlap: Annotated[
         str, typer.Option("--overlap", help="How long to keep signing with the old secrets too", metavar="TIME")
     ] = "24h",
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
 ) -> int | None:
     """Rotate a destination's signing secret.
 

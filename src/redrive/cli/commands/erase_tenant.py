@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.command import OptionalReason, Yes, check_reason
 from redrive.cli.output import Output, format_utc
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
@@ -17,7 +17,7 @@ def erase_tenant(
     session: CliSession,
     name: Annotated[str, typer.Argument(help="The tenant's exact name", metavar="TENANT")],
     options: dict[str, Any],
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
     yes: Yes = False,
 ) -> int | None:
     """Delete a tenant's jobs, events, endpoints, schedules and archives. Without --reason, only shows a preview.

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, Reason, Yes, check_reason, command
 from redrive.cli.commands.adopt import adopt, declare_original, rename_environment
 from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
@@ -38,7 +38,7 @@ def _source_ledger(session: CliSession) -> tuple[str, str]:
     return settings.ledger, settings.environment if has_environment else session.load_app(settings.app).environment
 
 
-def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: WhyNot = None) -> int | None:
+def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: OptionalReason = None) -> int | None:
     """Copy a SQLite ledger to PostgreSQL, and verify the copy.
 
     Stop all workers and producers first. The SQLite ledger becomes read-only, so that no work is lost or run twice. If
@@ -94,7 +94,7 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     return 0
 
 
-def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
+def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
     """Encrypt all stored secrets with the first key in secret_keys.
 
     First append the new key in every process. When all have it, move it to the front and run this command. After it

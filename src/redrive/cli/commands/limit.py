@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, command
+from redrive.cli.command import OptionalReason, Reason, command
 from redrive.cli.limit_checks import check_tenant_use
 from redrive.cli.limit_scopes import SCOPE_FLAGS, limit_scope_text, print_warnings, scope_json, scopes_json
 from redrive.cli.operation_options import operation_options
@@ -23,7 +23,7 @@ group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_
 _REMOVABLE: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
 
-def set_(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -> int | None:
+def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
     The limits apply across all workers as soon as the command returns. Omitted options keep their values. Pass none to
@@ -61,7 +61,7 @@ def set_(session: CliSession, options: dict[str, Any], reason: WhyNot = None) ->
     return 0
 
 
-def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -> int | None:
+def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
     """Remove a scope's limits, reverting to those in the configuration or inherited from '*'.
 
     To remove a single limit, set it to none, as in limit set --rate none.

@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import UnusedYes, WhyNot, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, UnusedYes, Yes, check_reason, command
 from redrive.cli.commands.replay_output import is_interactive
 from redrive.cli.dry_run import PLACEHOLDER_REASON, run_dry
 from redrive.cli.explain import pause_text
@@ -89,7 +89,7 @@ def _print_pause(session: CliSession, new_pause: NewPause, options: dict[str, An
 def resume(
     session: CliSession,
     options: dict[str, Any],
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
     dry_run: Annotated[
         bool,
         typer.Option(

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.bulk import Ids, show_event_types
-from redrive.cli.command import WhyNot, check_reason, command
+from redrive.cli.command import OptionalReason, check_reason, command
 from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
@@ -243,7 +243,7 @@ def rules(
             "--approve-over", help="Require approval for plans of more than N deliveries, or never", metavar="N"
         ),
     ] = None,
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
 ) -> int | None:
     """Show or set the plan size above which a second person must approve.
 

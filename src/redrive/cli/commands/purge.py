@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from redrive.cli.command import WhyNot, command
+from redrive.cli.command import OptionalReason, command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
@@ -28,7 +28,9 @@ def register(app: typer.Typer) -> None:
     command(app, "ledger purge", settings=("retention", "actor"))(purge)
 
 
-def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: WhyNot = None) -> int | None:
+def purge(
+    session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: OptionalReason = None
+) -> int | None:
     """Delete finished deliveries past their retention period.
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters

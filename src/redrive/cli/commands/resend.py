@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive.cli.bulk import read_ids
-from redrive.cli.command import Yes, check_reason
+from redrive.cli.command import ReasonOrPreview, Yes, check_reason
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.commands.replay_output import Wait, is_interactive, show_resend
 from redrive.cli.operation_options import operation_command
@@ -27,9 +27,6 @@ Subjects = Annotated[
         help="IDs of delivered webhooks or imported messages (dlv_...), @FILE, or - for stdin", metavar="[ID]..."
     ),
 ]
-OptionalReason = Annotated[
-    str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
-]
 _EXPECTED_IN_BACKFILL: Final = {
     ExclusionReason.ALREADY_SENT,
     ExclusionReason.ALREADY_RECEIVED,
@@ -48,7 +45,7 @@ def resend(
     session: CliSession,
     options: dict[str, Any],
     deliveries: Subjects = None,
-    reason: OptionalReason = None,
+    reason: ReasonOrPreview = None,
     wait: Wait = "1m",
     yes: Yes = False,
 ) -> int | None:

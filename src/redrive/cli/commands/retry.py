@@ -1,12 +1,12 @@
 """``delivery retry``: move the next attempt of waiting deliveries forward."""
 
 from contextlib import suppress
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
 from redrive.cli.bulk import Ids, confirm_and_apply, dead_letter_filter, read_ids, selection_options
-from redrive.cli.command import Yes, command
+from redrive.cli.command import ReasonOrPreview, Yes, command
 from redrive.cli.operation_options import operation_options
 from redrive.cli.session import CliSession
 from redrive.domain.recovery import RecoveryOption
@@ -14,10 +14,6 @@ from redrive.domain.selectors import OMITTED
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.operations.retry.entry import RetryOptions
-
-Reason = Annotated[
-    str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
-]
 
 
 def register(app: typer.Typer) -> None:
@@ -29,7 +25,7 @@ def retry(
     session: CliSession,
     options: dict[str, Any],
     deliveries: Ids = None,
-    reason: Reason = None,
+    reason: ReasonOrPreview = None,
     yes: Yes = False,
 ) -> int | None:
     """Retry waiting deliveries now, instead of after their backoff.

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import WhyNot, command
+from redrive.cli.command import OptionalReason, command
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.payload import MAX_SCHEMA_BYTES
@@ -31,7 +31,7 @@ def set_(
     session: CliSession,
     event_type: EventType,
     schema: Annotated[str, typer.Argument(help="JSON Schema, @FILE, or - for stdin", metavar="SCHEMA")],
-    reason: WhyNot = None,
+    reason: OptionalReason = None,
     version: SchemaVersion = None,
 ) -> int | None:
     """Set or replace the JSON Schema of an event type, or of one of its versions.
@@ -73,7 +73,7 @@ def list_(session: CliSession) -> int | None:
 
 
 def remove(
-    session: CliSession, event_type: EventType, reason: WhyNot = None, version: SchemaVersion = None
+    session: CliSession, event_type: EventType, reason: OptionalReason = None, version: SchemaVersion = None
 ) -> int | None:
     """Remove the schema of an event type, or of one of its versions.
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from redrive.cli.command import WhyNot, command
+from redrive.cli.command import OptionalReason, command
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.records import format_span
@@ -23,7 +23,7 @@ def register(app: typer.Typer) -> None:
     command(app, "ledger verify", settings=("actor",), changes=True)(verify)
 
 
-def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:
+def verify(session: CliSession, repair_clock: Repair = False, reason: OptionalReason = None) -> int | None:
     """Check that each delivery's state matches its history.
 
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.

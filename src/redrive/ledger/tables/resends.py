@@ -1,7 +1,8 @@
 """Storage of resends: new deliveries that share a stored event and its payload with the original deliveries."""
 
+import json
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.identity import from_text
 from redrive.ledger.statements import sql
@@ -33,6 +34,12 @@ class StoredEvent(NamedTuple):
     tenant: str
     channels: str | None
     """As in ``queries.events.MatchingEvent``."""
+
+
+def store_items(tx: Tx, number: int, items: Iterable[tuple[Any, ...]], *, after: int) -> None:
+    """Store a batch of the items of a resend or a message copy, following the plan's first ``after`` items."""
+    rows = [(position, *item) for position, item in enumerate(items, after + 1)]
+    tx.run(sql("resend_items_insert"), (number, json.dumps(rows)))
 
 
 def planned_items(tx: Tx, replay: ReplayView) -> Iterator[tuple[ResendItem, str]]:

@@ -1,6 +1,5 @@
 """Planning the replays and resends that publish copies of imported messages. ``copy_release.py`` runs them."""
 
-import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
@@ -273,12 +272,6 @@ class _ResendBuilder(_CopyBuilder):
         self.dead_letters.append((0, seq, True))  # it has no open dead letter
         self.causes.setdefault(DeadLetterCause.IMPORTED.value)
         return None
-
-
-def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[CopyItem], after: int) -> None:
-    """Store a batch of a plan's items, following the first ``after`` items."""
-    items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
-    tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
 
 
 def finish_plan(tx: Tx, now: int, number: int, preview: CopyPlanPreview, target: ConfiguredQueue | None) -> None:

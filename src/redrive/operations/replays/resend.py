@@ -3,7 +3,6 @@
 A resend is a replay whose items are events instead of dead letters. It shares the plan, approval and pacing code.
 """
 
-import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -350,12 +349,6 @@ def restrict_selection(selection: Resend, actor: str) -> Resend:
     if selection.deliveries or allowed_tenants is None or len(allowed_tenants) != 1:
         return selection
     return replace(selection, tenant=min(allowed_tenants))
-
-
-def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after: int) -> None:
-    """Store a batch of a plan's items, following the first ``after`` items."""
-    items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
-    tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
 
 
 def diff_plan(tx: Tx, now: int, view: ReplayView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:

@@ -47,7 +47,7 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
         return {name: value for name, value in selection.as_dict().items() if name != "resend"} | {"copies": True}
 
     def store(self, tx: Tx, now: int, *, number: int, preview: CopyPlanPreview, chunk: slice) -> None:
-        copy_plans.store_items(tx, now, number=number, copies=preview.copies[chunk], after=chunk.start)
+        resends.store_items(tx, number, preview.copies[chunk], after=chunk.start)
 
     def finish(self, tx: Tx, now: int, number: int, preview: CopyPlanPreview, target: ConfiguredQueue | None) -> None:
         copy_plans.finish_plan(tx, now, number, preview, target)

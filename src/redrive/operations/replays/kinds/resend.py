@@ -35,7 +35,7 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
         return isinstance(selection, Resend) and isinstance(preview, ResendPlanPreview)
 
     def store(self, tx: Tx, now: int, *, number: int, preview: ResendPlanPreview, chunk: slice) -> None:
-        resend.store_items(tx, now, number=number, copies=preview.copies[chunk], after=chunk.start)
+        resends.store_items(tx, number, preview.copies[chunk], after=chunk.start)
 
     def finish(self, tx: Tx, now: int, number: int, preview: ResendPlanPreview, target: ConfiguredQueue | None) -> None:
         """Refuse events that another resend has planned since the preview. A backfill skips them when it runs."""
