@@ -9,7 +9,7 @@ The decorator authorizes every call, whichever interface makes it. The signature
 :mod:`redrive.access.request`), from which the REST route, its OpenAPI schema, the client's method and the command's
 options are derived.
 
-An operation is closed to restricted actors unless it declares a :class:`AccessPartition`. It must then resolve every
+An operation is closed to restricted actors unless it declares an :class:`AccessPartition`. It must then resolve every
 ID, name and filter through :mod:`redrive.access.lookup`.
 """
 
@@ -58,20 +58,20 @@ class RouteDeclaration:
         name: OpenAPI operation ID.
         wrapper: For a result that is neither a record nor a list of records, the schema and property that contain it,
             such as ``Cancelled.cancelled``.
-        constants: Further properties of the wrapper, with their values.
-        idempotent: Whether a request that changes state is always safe to repeat.
         idempotent_with: Optional argument that makes a POST request safe to repeat.
+        idempotent: Whether a request that changes state is always safe to repeat.
+        needs_all_tenants: Whether the route refuses restricted tokens, although the method accepts restricted actors.
+        names: The parameter names of the arguments that are sent under another name.
+        defaults: The values of omitted parameters, where they differ from the method's defaults.
+        removes_with: If None removes a setting, the parameter that lists the names of the settings to remove.
+        waits_with: Argument with the time to wait for a conflict to end. The client repeats the request for that long,
+            because an open request would occupy the server's thread and exceed timeouts.
+        constants: Further properties of the wrapper, with their values.
+        sends_id: Whether the wrapper contains only the result's ID, with which the client then calls ``show``.
         page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
         cursor: For a method that takes ``after`` and returns a list or an iterator, the function that returns an item's
             value for ``after``.
         page_size: Default ``limit`` of a route that splits a whole list or an iterator into pages.
-        names: The parameter names of the arguments that are sent under another name.
-        removes_with: If None removes a setting, the parameter that lists the names of the settings to remove.
-        waits_with: Argument with the time to wait for a conflict to end. The client repeats the request for that long,
-            because an open request would occupy the server's thread and exceed timeouts.
-        needs_all_tenants: Whether the route refuses restricted tokens, although the method accepts restricted actors.
-        sends_id: Whether the wrapper contains only the result's ID, with which the client then calls ``show``.
-        defaults: The values of omitted parameters, where they differ from the method's defaults.
     """
 
     method: str
@@ -81,16 +81,20 @@ class RouteDeclaration:
     idempotent_with: str | None = None
     _: KW_ONLY
     idempotent: bool = False
+    needs_all_tenants: bool = False
+
+    # The request
+    names: Mapping[str, str] = frozendict()
+    defaults: Mapping[str, Any] = frozendict()
+    removes_with: str | None = None
+    waits_with: str | None = None
+
+    # The response
     constants: Mapping[str, Any] = frozendict()
+    sends_id: bool = False
     page_key: Callable[[Any], str] | None = None
     cursor: Callable[[Any], str] | None = None
     page_size: int = 50
-    names: Mapping[str, str] = frozendict()
-    removes_with: str | None = None
-    waits_with: str | None = None
-    needs_all_tenants: bool = False
-    sends_id: bool = False
-    defaults: Mapping[str, Any] = frozendict()
 
     @property
     def resource(self) -> str:
@@ -110,26 +114,34 @@ patch: Final = functools.partial(RouteDeclaration, "PATCH")
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """The access that an operation requires. ``action`` completes the sentence "a viewer cannot ..."."""
+    """The declaration of an operation.
+
+    Attributes:
+        role: The lowest role that may call it.
+        action: The words that complete the sentence "a viewer cannot ...".
+        partition: The restricted actors that may call it.
+        route: Its REST route, unless it needs direct database access or is composed.
+        customers: Whether the customer role may call it too.
+        read_only: Whether a read-only customer may call it too, because it changes nothing and reveals no secret.
+        link_issuers: Whether the portal role may call it too.
+        changes: Whether it changes state, apart from recording a read in the audit log.
+        selectors: The optional arguments that narrow it.
+        needs_tenant: Whether a tenant's job must pass ``tenant``.
+        composed: Whether it only calls its service's other operations, so that the client can run it without a route.
+    """
 
     role: Role
     action: str
     partition: AccessPartition = AccessPartition.NONE
     route: RouteDeclaration | None = None
+    _: KW_ONLY
     customers: bool = False
-    """Whether the customer role may call it too."""
     read_only: bool = False
-    """Whether a read-only customer may call it too, because it changes nothing and reveals no secret."""
     link_issuers: bool = False
-    """Whether the portal role may call it too."""
     changes: bool = False
-    """Whether it changes state, apart from recording a read in the audit log."""
     selectors: tuple[str, ...] = ()
-    """The optional arguments that narrow it."""
     needs_tenant: bool = False
-    """Whether a tenant's job must pass ``tenant``."""
     composed: bool = False
-    """Whether it only calls its service's other operations, so that the client can run it without a route."""
 
     def check_selectors(self, arguments: Mapping[str, Any]) -> None:
         """Refuse a selector that is None or blank, and a key that a tenant's job passes without the tenant.
@@ -188,16 +200,26 @@ def operation[**P, R](
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
-    An operation is taken to change state unless a viewer or a read-only customer may call it, its route is a GET, or
-    ``changes`` is false. Such an operation is refused inside the caller's transaction, and its ``tenant`` is always
-    one of its ``selectors``.
+    :class:`Operation` describes the arguments. An operation is taken to change state unless a viewer or a read-only
+    customer may call it, its route is a GET, or ``changes`` is false. An operation that changes state is refused
+    inside the caller's transaction, and its ``tenant`` is always one of its ``selectors``.
 
     An integer ``tenant`` is passed on as its decimal text.
     """
     changes = changes and role > Role.VIEWER and not read_only and (route is None or route.method != "GET")
     selectors = (*selectors, "tenant") if changes else selectors
     declaration = Operation(
-        role, action, partition, route, customers, read_only, link_issuers, changes, selectors, needs_tenant, composed
+        role,
+        action,
+        partition,
+        route,
+        customers=customers,
+        read_only=read_only,
+        link_issuers=link_issuers,
+        changes=changes,
+        selectors=selectors,
+        needs_tenant=needs_tenant,
+        composed=composed,
     )
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:

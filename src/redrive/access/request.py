@@ -43,6 +43,16 @@ class RequestField:
         return tuple(member for member in union_members(self.annotation) if member is not type(None))
 
     @property
+    def has_unit(self) -> bool:
+        """Whether the field is a number of microseconds or seconds, as the end of its name shows."""
+        return self.name.endswith(("_us", "_s"))
+
+    @property
+    def name_without_unit(self) -> str:
+        """The name in REST and the CLI, where a duration is text that has its own unit."""
+        return self.name.removesuffix("_us").removesuffix("_s")
+
+    @property
     def accepts_none(self) -> bool:
         """Whether the annotation includes None."""
         return type(None) in union_members(self.annotation)

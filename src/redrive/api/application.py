@@ -212,7 +212,7 @@ class Api:
 
     async def _run_view(self, route: ApiRoute, caller: Caller, params: dict[str, Any]) -> Any:
         def call() -> Any:
-            return route.act(caller, route.parser.read(params, caller, is_text=route.method == "GET"))
+            return route.view(caller, route.parser.read(params, caller, is_text=route.method == "GET"))
 
         return await (call() if route.is_async else run_in_threadpool(call))
 

@@ -19,7 +19,7 @@ from redrive.access.tokens import Tokens
 from redrive.api.descriptions import find_description
 from redrive.api.errors import non_idempotent_write
 from redrive.api.responses import ChoiceResponse, PageResponse, paginate
-from redrive.api.route import ApiRoute, service_route
+from redrive.api.route import ApiRoute
 from redrive.app import Redrive
 from redrive.endpoints.service import Endpoints
 from redrive.health.failures.service import Failures
@@ -72,14 +72,15 @@ application's own operations have an empty path."""
 
 def derived_routes() -> Iterator[ApiRoute]:
     """Yield a route for each operation that declares one."""
+    # Endpoints is not among the SERVICES, because ``app.endpoints`` is a function of the tenant.
     for attribute, service in {**SERVICES, "endpoints": Endpoints}.items():
         for method in operations_of(service):
-            if (route := declaration_of(method).route) is not None:
-                api_route = service_route(route.method, route.path, _build_view(attribute, method), method)
-                api_route.request = rest_request(method)
-                if route.needs_all_tenants:
-                    api_route.operation = replace(api_route.operation, partition=AccessPartition.NONE)
-                yield api_route
+            operation = declaration_of(method)
+            if (route := operation.route) is None:
+                continue
+            if route.needs_all_tenants:
+                operation = replace(operation, partition=AccessPartition.NONE)
+            yield ApiRoute(route.method, route.path, _build_view(attribute, method), operation, rest_request(method))
 
 
 def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller, Any], Any]:
@@ -88,7 +89,7 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
     The view's name, docstring and return annotation describe the route in the OpenAPI document.
     """
     request = rest_request(method)
-    route, response_type = request.route, response_class(request.result_type, request.route)
+    route, response_type = request.route, _response_class(request.result_type, request.route)
 
     def view(caller: Caller, sent: Mapping[str, Any]) -> Any:
         service: Any = attrgetter(attribute)(caller.app) if attribute else caller.app
@@ -98,15 +99,8 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
         may_duplicate = route.idempotent_with is not None or request.is_per_tenant
         with non_idempotent_write(repeatable=not may_duplicate or request.is_safe_to_repeat(arguments)):
             result = method(service, **arguments, actor=caller.actor)
-        if route.page_key is not None:
-            return paginate(result, sent.get("after"), sent.get("limit", route.page_size), route.page_key)
-        if route.cursor is not None:
-            limit_field = request_fields(method).get("limit")
-            limit = sent.get("limit", route.page_size if limit_field is None else limit_field.default)
-            items = list(islice(result, limit))
-            return PageResponse(items, route.cursor(items[-1]) if len(items) == limit else None)
-        if isinstance(result, Page | PageTuple):
-            return PageResponse(result.items, result.next)
+        if (page := _to_page(result, method, sent)) is not None:
+            return page
         if route.sends_id:
             result = result.id
         if response_type is None:
@@ -115,12 +109,27 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
         return (get_origin(response_type) or response_type)(content, **route.constants)
 
     view.__name__ = route.name
-    view.__doc__ = find_description(route.name) or method_description(method)
+    view.__doc__ = find_description(route.name) or _method_description(method)
     view.__annotations__ = {"return": response_type or request.result_type}
     return view
 
 
-def response_class(result_type: Any, route: RouteDeclaration) -> Any:
+def _to_page(result: Any, method: Callable[..., Any], sent: Mapping[str, Any]) -> PageResponse[Any] | None:
+    """Return the requested page of a method's result, or None if the route has no pages."""
+    route = rest_request(method).route
+    if route.page_key is not None:
+        return paginate(result, sent.get("after"), sent.get("limit", route.page_size), route.page_key)
+    if route.cursor is not None:
+        limit_field = request_fields(method).get("limit")
+        limit = sent.get("limit", route.page_size if limit_field is None else limit_field.default)
+        items = list(islice(result, limit))
+        return PageResponse(items, route.cursor(items[-1]) if len(items) == limit else None)
+    if isinstance(result, Page | PageTuple):
+        return PageResponse(result.items, result.next)
+    return None
+
+
+def _response_class(result_type: Any, route: RouteDeclaration) -> Any:
     """Return the class that contains a method's result in the response, or None if the result is the response.
 
     For a method without a result, the wrapper contains ``true``.
@@ -145,6 +154,7 @@ def _wrapper_class(name: str, description: str, *fields: tuple[str, Any]) -> typ
     return make_dataclass(name, fields, namespace={"__doc__": description})
 
 
-def method_description(method: Callable[..., Any]) -> str:
+def _method_description(method: Callable[..., Any]) -> str:
     """Return the text of a docstring that precedes its sections, as Markdown."""
-    return to_markdown(re.split(r"^\w+:\n", inspect.getdoc(method) or "", maxsplit=1, flags=re.MULTILINE)[0].strip())
+    text, *_ = re.split(r"^\w+:\n", inspect.getdoc(method) or "", flags=re.MULTILINE)
+    return to_markdown(text.strip())

@@ -57,17 +57,14 @@ def _build_operation(route: ApiRoute, responses: ResponseSchemas) -> dict[str, A
         if name in route.path_parameters:
             parameters.append(_build_parameter(name, "path", schema, route.name, required=True))
         elif route.method == "GET":
-            parameters.append(
-                _build_parameter(
-                    name, "query", _without_null(schema), route.name, required=name in route.parser.required
-                )
-            )
+            is_required = name in route.parser.required
+            parameters.append(_build_parameter(name, "query", schema, route.name, required=is_required))
         else:
             body_fields[name] = schema
     if route.request is not None and route.request.condition is not None:
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
         parameters.append(_build_parameter("If-Match", "header", schema, route.name, required=False))
-    _, _, details = (inspect.getdoc(route.act) or "").partition("\n\n")
+    _, _, details = (inspect.getdoc(route.view) or "").partition("\n\n")
     full_scopes = [
         *(() if route.allows_tenant_scope else ("tenants",)),
         *(() if route.allows_event_scope else ("event types",)),
@@ -109,14 +106,6 @@ def _build_operation(route: ApiRoute, responses: ResponseSchemas) -> dict[str, A
             },
         },
     }
-
-
-def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
-    """Return the schema of a query parameter of a dataclass request, which cannot be null."""
-    if isinstance(schema.get("type"), list):
-        return {**schema, "type": schema["type"][0]}
-    rest = {key: value for key, value in schema.items() if key != "anyOf"}
-    return {**schema["anyOf"][0], **rest} if "anyOf" in schema else schema
 
 
 def _build_parameter(

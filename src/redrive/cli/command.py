@@ -198,8 +198,8 @@ def command(
         function_params.pop("session")
         function_params.pop("options", None)
         flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
-
         extra_options = {"dry_run": DryRun} if changes else {}
+        has_change_options = not {"reason", "yes"}.isdisjoint((*function_params, *(options or ())))
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
@@ -209,10 +209,8 @@ def command(
             session.all_tenants |= ledger_wide
             if arguments.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting
                 session.flags["tenant"] = arguments["tenant"]
-                if arguments.get("deliveries") or arguments.get(
-                    "delivery"
-                ):  # the actor confines IDs, so it is not a filter
-                    arguments["tenant"] = None
+                if arguments.get("deliveries") or arguments.get("delivery"):
+                    arguments["tenant"] = None  # the actor confines IDs, so it is not a filter
             if options is not None:
                 values = {name: arguments.pop(name) for name in options}
                 arguments["options"] = {
@@ -224,10 +222,7 @@ def command(
             def call() -> int | None:
                 if options is not None:  # here, so that an invalid value is reported like any other error
                     arguments["options"] = _read_options(arguments["options"], options)
-                if {*function_params, *(options or ())} & {
-                    "reason",
-                    "yes",
-                }:  # the options of commands that change state
+                if has_change_options:
                     refuse_missing(without_none(**filters))
                 if is_dry_run:
                     return run_dry(session.out, lambda: function(session, **arguments))

@@ -64,7 +64,7 @@ def operation_options(
     """
     fields = {name: field for definition in definitions for name, field in request_fields(definition).items()}
     fields |= {name: dataclasses.replace(fields[name], annotation=str) for name in as_text}
-    flag_names = {name: flags.get(name, _default_flag(name)) for name in fields}
+    flag_names = {name: flags.get(name, _default_flag(field)) for name, field in fields.items()}
     required = set(fields).intersection(*map(_required_names, definitions))
     has_filters = fields.keys() >= {"tenant", "since", "until"}
     return {
@@ -74,9 +74,8 @@ def operation_options(
     }
 
 
-def _default_flag(name: str) -> str:
-    """A duration's flag has no unit, because its value has one."""
-    return "--" + name.removesuffix("_us").removesuffix("_s").replace("_", "-")
+def _default_flag(field: RequestField) -> str:
+    return "--" + field.name_without_unit.replace("_", "-")
 
 
 def _required_names(definition: Callable[..., Any]) -> set[str]:
@@ -102,7 +101,7 @@ def _option(field: RequestField, flag_names: Mapping[str, str], *, is_filter: bo
 
 def _value_type(field: RequestField) -> Any:
     """Return the type that Typer parses. The operation parses durations, times and rates from their text."""
-    if field.name.endswith(("_us", "_s")) or field.types == (Role,):
+    if field.has_unit or field.types == (Role,):
         return str
     for member in field.types:
         origin = get_origin(member)
@@ -116,7 +115,7 @@ def _value_type(field: RequestField) -> Any:
 def _metavar(field: RequestField) -> str:
     if field.name in ("tenant", "lock", "sequence"):  # these also take an integer in Python
         return "TEXT"
-    if field.name.endswith(("_us", "_s")):
+    if field.has_unit:
         return "TIME"
     if takes_pairs(field):
         return "NAME=VALUE"
@@ -131,7 +130,7 @@ def _help_text(field: RequestField, flag_names: Mapping[str, str]) -> str:
     text = text.removesuffix(".")
     if get_origin(_value_type(field)) is list:
         text += "; repeatable"
-    is_described = "Defaults to" in text or field.name.endswith(("_us", "_s"))
+    is_described = "Defaults to" in text or field.has_unit
     if type(field.default) in (int, float, str, Rate) and not is_described:
         text += f" (default: {field.default})"
     return text

@@ -66,8 +66,9 @@ def remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concate
             hint = "call it on a Redrive object with a database URL"
             raise ConfigError(f"direct database access is required to {declaration.action}", param="ledger", hint=hint)
         refuse_unknown_options(method, kwargs)
-        positional = read_signature(method).bind_partial(self, *args).arguments
-        read_signature(method).bind(self, *args, **{"actor": "", **kwargs})  # raises if an argument is missing
+        signature = read_signature(method)
+        positional = signature.bind_partial(self, *args).arguments
+        signature.bind(self, *args, **{"actor": "", **kwargs})  # raises if an argument is missing
         arguments = {**positional, **kwargs}
         declaration.check_selectors(arguments)
         return _send_and_wait(self, rest_request(method), arguments)
@@ -91,6 +92,7 @@ def _send_and_wait(service: RemoteService, request: RestRequest, arguments: Mapp
 
 
 def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, Any]) -> Any:
+    """Send an operation's request, and return its result."""
     http = service._http.acting_as(arguments.get("actor"))
     route, params = request.route, request.write(arguments)
     if request.is_per_tenant and service.tenant is not None:
@@ -105,16 +107,21 @@ def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, 
     else:
         repeat, headers = request.is_safe_to_repeat(arguments), request.headers(arguments)
         response = http.send(route.method, path, params, repeat=repeat, headers=headers)
-    if request.result_type is type(None):
-        return None
     if route.sends_id:
         return cast("Any", service).show(response[route.wrapped_field], actor=arguments.get("actor", "library"))
-    container = get_origin(request.result_type)
+    return _decode_result(request, response)
+
+
+def _decode_result(request: RestRequest, response: Any) -> Any:
+    """Return the method's result, without the page or wrapper in which the API sent it."""
+    if request.result_type is type(None):
+        return None
+    container, wrapped_field = get_origin(request.result_type), request.route.wrapped_field
     if container in (Page, PageTuple):
         return container(_decode_items(request, response["items"]), response["next"])
     if container in (Sequence, list):
-        return _decode_items(request, response[route.wrapped_field or "items"])
-    return decode(request.result_type, response[route.wrapped_field] if route.wrapped_field else response)
+        return _decode_items(request, response[wrapped_field or "items"])
+    return decode(request.result_type, response[wrapped_field] if wrapped_field else response)
 
 
 def _decode_items(request: RestRequest, items: Iterable[Any]) -> list[Any]:

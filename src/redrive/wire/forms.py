@@ -52,10 +52,10 @@ _OWNER_DESCRIPTION: Final = "Owning tenant. Defaults to `default`. For a token w
 
 
 class ValueForm:
-    """An argument that is sent as one parameter. A duration's name loses its unit, because its text has one."""
+    """An argument that is sent as one parameter."""
 
     def __init__(self, field: RequestField, name: str | None = None, value_type: JsonType | None = None) -> None:
-        self._name = name or field.name.removesuffix("_us").removesuffix("_s")
+        self._name = name or field.name_without_unit
         self._default = field.default
         is_owner = field.default is DEFAULT_TENANT
         self._type = value_type or (_OWNER if is_owner else json_type(field))

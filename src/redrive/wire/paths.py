@@ -1,12 +1,13 @@
 """The placeholders in the paths of REST routes."""
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
-from redrive.domain.identity import from_text, is_id, to_text
-from redrive.errors import InvalidInput, NotFound
+from redrive.domain.identity import from_text, is_id
+from redrive.errors import NotFound
 from redrive.wire.parser import converted_by
-from redrive.wire.values import JsonType, Text, id_type
+from redrive.wire.values import JsonType, Text, id_type, read_id
 
 _ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
 _NAME_PREFIX: Final = "name:"
@@ -15,10 +16,7 @@ _NAME_PREFIX: Final = "name:"
 def _read_destination(text: str, name: str, caller: Any) -> str:
     if text.startswith(_NAME_PREFIX):
         return text.removeprefix(_NAME_PREFIX)
-    try:
-        return to_text("dst", from_text("dst", text))
-    except InvalidInput as error:
-        raise InvalidInput(f"{name}: {error.message}", param=name) from None
+    return read_id("dst", text, name)
 
 
 PLACEHOLDER_TYPES: Final[Mapping[str, JsonType]] = {
@@ -31,6 +29,11 @@ PLACEHOLDER_DESCRIPTIONS: Final = {
     "redrive": "Replay ID.",
     "destination": "Destination ID, or `name:` followed by the destination's name.",
 }
+
+
+def find_placeholders(template: str) -> list[str]:
+    """Return the names of a path's placeholders, in order."""
+    return re.findall(r"{(\w+)}", template)
 
 
 def format_path(template: str, **values: str) -> str:

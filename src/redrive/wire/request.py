@@ -1,7 +1,6 @@
 """The REST request of an operation, derived from the arguments of its method."""
 
 import dataclasses
-import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property, partial
 from itertools import zip_longest
@@ -9,7 +8,7 @@ from typing import Annotated, Any, Final, NotRequired, TypedDict, get_origin
 
 from pydantic import Field, with_config
 
-from redrive.access.declaration import declaration_of
+from redrive.access.declaration import RouteDeclaration, declaration_of
 from redrive.access.request import RequestField, request_fields, to_markdown, type_hints
 from redrive.domain.etags import ETag, etag_of
 from redrive.domain.filters import FILTER_NAMES
@@ -34,12 +33,12 @@ from redrive.wire.forms import (
 )
 from redrive.wire.limit_scopes import limit_scope_form
 from redrive.wire.parser import REQUEST_CONFIG, RequestParser
-from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
+from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES, find_placeholders
 from redrive.wire.payloads import PayloadForm
 from redrive.wire.removals import Removals
 from redrive.wire.replays import SelectionForm, ThresholdForm
 
-_CUSTOM_FORMS: Final[Mapping[Any, Callable[[RequestField], ArgumentForm]]] = {
+_FORMS_BY_TYPE: Final[Mapping[Any, FormFinder]] = {
     DeadLetterFilter: FilterForm,
     DeliveryFilter: FilterForm,
     Gate: limit_scope_form,
@@ -55,50 +54,41 @@ _FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
 """The arguments that have a form of their own in the routes of one resource."""
 
 
-def form_of(field: RequestField) -> ArgumentForm:
-    """Return the form in which an argument, or a field of one, is sent."""
-    if field.types == (bytes, Any):
-        return PayloadForm(field)
-    for member in (field.annotation, *field.types):
-        if member in _CUSTOM_FORMS:
-            return _CUSTOM_FORMS[member](field)
-    record = record_type(field)
-    return ValueForm(field) if record is None else RecordForm(field, record, form_of)
-
-
 class RestRequest:
-    """The parameters of an operation's route. The API reads its arguments from them, and the client writes them."""
+    """The parameters of an operation's route. The API reads its arguments from them, and the client writes them.
+
+    Attributes:
+        route: The declared route.
+        result_type: The method's return annotation.
+        placeholders: The names in the path, which stand for the method's first arguments.
+        condition: The argument that is sent as If-Match, if any.
+        is_per_tenant: Whether the service belongs to one tenant, which the ``tenant`` parameter selects.
+    """
 
     def __init__(self, method: Callable[..., Any]) -> None:
         self._operation = declaration_of(method)
         assert self._operation.route is not None
-        self.route = self._operation.route
+        self.route = route = self._operation.route
         self.result_type = type_hints(method)["return"]
-        self.placeholders: list[str] = re.findall(r"{(\w+)}", self.route.path)
-        """The names in the path, which stand for the method's first arguments."""
-        fields = [field for field in request_fields(method).values() if field.name != self.route.waits_with]
+        self.placeholders = find_placeholders(route.path)
+        self.is_per_tenant = route.resource == "endpoints"
+
+        fields = [field for field in request_fields(method).values() if field.name != route.waits_with]
         self.condition = next((field for field in fields if ETag in field.types), None)
-        """The argument that is sent as If-Match, if any."""
         fields = [field for field in fields if field is not self.condition]
-        defaults = self.route.defaults
-        self._method_defaults = {field.name: field.default for field in fields if field.name in defaults}
-        fields = [dataclasses.replace(field, default=defaults.get(field.name, field.default)) for field in fields]
-        self._forms: dict[str, ArgumentForm] = {}
-        resource_forms = _FORMS_BY_RESOURCE.get(self.route.resource, {})
-        for field, placeholder in zip_longest(fields, self.placeholders):
-            if field.name in resource_forms:
-                self._forms[field.name] = resource_forms[field.name](field)
-            elif placeholder is not None:
-                self._forms[field.name] = _path_form(placeholder, field)
-            else:
-                sent_name = self.route.names.get(field.name)
-                self._forms[field.name] = form_of(field) if sent_name is None else ValueForm(field, sent_name)
-        self.is_per_tenant = self.route.resource == "endpoints"
-        """Whether the service belongs to one tenant, which the ``tenant`` parameter selects."""
+
+        # Where the route has another default, the client must send the method's.
+        self._method_defaults = {field.name: field.default for field in fields if field.name in route.defaults}
+        fields = [dataclasses.replace(field, default=route.defaults.get(field.name, field.default)) for field in fields]
+
+        self._forms = {
+            field.name: _argument_form(route, field, placeholder)
+            for field, placeholder in zip_longest(fields, self.placeholders)
+        }
         self._removals = None
-        if self.route.removes_with is not None:
+        if route.removes_with is not None:
             removable = [field.name for field in fields if field.accepts_none and field.default is OMITTED]
-            self._removals = Removals(self.route.removes_with, removable)
+            self._removals = Removals(route.removes_with, removable)
 
     @property
     def returns_all_pages(self) -> bool:
@@ -114,7 +104,7 @@ class RestRequest:
         if self._removals is not None:
             fields |= self._removals.fields
         if self.returns_all_pages:
-            paging = request_fields(PageOptions)
+            paging = request_fields(_PageOptions)
             limit = dataclasses.replace(paging["limit"], default=self.route.page_size)
             fields |= {**ValueForm(paging["after"]).fields, **ValueForm(limit).fields}
         # A request that can list deliveries is an action or its preview, which a null filter must not widen.
@@ -155,17 +145,36 @@ class RestRequest:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class PageOptions:
+class _PageOptions:
     """The parameters that a route adds if it splits its method's result into pages."""
 
     limit: int
     after: str | None = None
 
 
-def _path_form(placeholder: str, field: RequestField) -> ValueForm:
-    description = PLACEHOLDER_DESCRIPTIONS.get(placeholder, field.description)
-    described_field = dataclasses.replace(field, description=description)
-    return ValueForm(described_field, placeholder, PLACEHOLDER_TYPES.get(placeholder))
+def _argument_form(route: RouteDeclaration, field: RequestField, placeholder: str | None) -> ArgumentForm:
+    """Return the form in which a route sends an argument."""
+    resource_forms = _FORMS_BY_RESOURCE.get(route.resource, {})
+    if field.name in resource_forms:
+        return resource_forms[field.name](field)
+    if placeholder is not None:
+        description = PLACEHOLDER_DESCRIPTIONS.get(placeholder, field.description)
+        described_field = dataclasses.replace(field, description=description)
+        return ValueForm(described_field, placeholder, PLACEHOLDER_TYPES.get(placeholder))
+    if field.name in route.names:
+        return ValueForm(field, route.names[field.name])
+    return _form_by_type(field)
+
+
+def _form_by_type(field: RequestField) -> ArgumentForm:
+    """Return the form that follows from the type of an argument, or of a record's field."""
+    if field.types == (bytes, Any):
+        return PayloadForm(field)
+    for member in (field.annotation, *field.types):
+        if member in _FORMS_BY_TYPE:
+            return _FORMS_BY_TYPE[member](field)
+    record = record_type(field)
+    return ValueForm(field) if record is None else RecordForm(field, record, _form_by_type)
 
 
 def _annotation(field: JsonField, *, may_be_null: bool) -> Any:

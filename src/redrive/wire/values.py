@@ -39,7 +39,7 @@ def _check_text(text: str, name: str, caller: Any) -> str:
     return text
 
 
-def check_duration(value: Any, name: str, caller: Any = None) -> str:
+def _check_duration(value: Any, name: str, caller: Any) -> str:
     """Return a duration string. For a number, the error shows how to add its unit."""
     if isinstance(value, str) and len(value) <= _MAX_DURATION_LENGTH:
         return value
@@ -56,17 +56,18 @@ def _decode_base64(text: str, name: str, caller: Any) -> bytes:
         raise InvalidInput(f"{name} must be a base64 string", param=name) from None
 
 
+def read_id(prefix: str, text: str, name: str) -> str:
+    """Return the canonical form of an ID with this prefix. An error names the parameter."""
+    try:
+        return to_text(prefix, from_text(prefix, text))
+    except InvalidInput as error:
+        raise InvalidInput(f"{name}: {error.message}", param=name) from None
+
+
 def id_type(prefix: str) -> Any:
     """Return the annotation of an ID with this prefix."""
-
-    def normalize(text: str, name: str, caller: Any) -> str:
-        try:
-            return to_text(prefix, from_text(prefix, text))
-        except InvalidInput as error:
-            raise InvalidInput(f"{name}: {error.message}", param=name) from None
-
     schema = WithJsonSchema({"type": "string", "pattern": f"^{prefix}_[0-9A-Za-z]{{26}}$"})
-    return Annotated[Text, converted_by(normalize), schema]
+    return Annotated[Text, converted_by(lambda text, name, caller: read_id(prefix, text, name)), schema]
 
 
 def _check_integer(number: int, name: str, caller: Any) -> int:
@@ -82,7 +83,7 @@ Label = Annotated[
     converted_by(lambda text, name, caller: check_label(text, name)),
     WithJsonSchema({"type": "string", "minLength": 1, "maxLength": 200}),
 ]
-Duration = Annotated[str, parsed_by(check_duration), _STRING_SCHEMA]
+Duration = Annotated[str, parsed_by(_check_duration), _STRING_SCHEMA]
 Instant = Annotated[
     Text,
     converted_by(lambda text, name, caller: read_instant(text, name, now=caller.now)),
@@ -158,7 +159,7 @@ def json_type(field: RequestField) -> JsonType:
     name, types = field.name, field.types
     if name in _BY_NAME:
         return _BY_NAME[name]
-    if name.endswith(("_us", "_s")):
+    if field.has_unit:
         return _MICROSECONDS if name.endswith("_us") else _SECONDS
     if types == (int,) and _TIMESTAMP_NAME.search(name):
         return _TIMESTAMP

@@ -6,7 +6,7 @@ from typing import Final
 from redrive.access.declaration import BY_TENANT, Operation
 from redrive.api.errors import non_idempotent_write
 from redrive.api.route import ApiRoute
-from redrive.api.routes.work import _convert_each, _idempotency_key, job_converter
+from redrive.api.routes.work import convert_each, idempotency_key, job_converter
 from redrive.api.submissions import NewBatch, NewJob, NewMembers
 from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.errors import InvalidInput
@@ -43,10 +43,10 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
 
     with non_idempotent_write(repeatable=not given.unique):
         batch = caller.app.batch(
-            _convert_each(given.jobs, "jobs", to_spec),
+            convert_each(given.jobs, "jobs", to_spec),
             on_success=to_callback(given.on_success, "on_success"),
             on_complete=to_callback(given.on_complete, "on_complete"),
-            key=_idempotency_key(given.key, given.unique, "key"),
+            key=idempotency_key(given.key, given.unique, "key"),
             tenant=None if given.tenant == "default" else given.tenant,
             allow_unknown=given.allow_unknown,
         )
@@ -67,7 +67,7 @@ def add_batch_members(caller: Caller, given: NewMembers) -> AddedMembers:
     """
     app = caller.app
     app.batches.members(given.batch, limit=1, actor=caller.actor)  # raises unless the caller may see the batch
-    specs = _convert_each(given.jobs, "jobs", job_converter(caller))
+    specs = convert_each(given.jobs, "jobs", job_converter(caller))
     with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
         return AddedMembers(app.get_batch(given.batch.strip()).add(specs, allow_unknown=given.allow_unknown))
 

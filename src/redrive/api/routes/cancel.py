@@ -6,7 +6,8 @@ from typing import Final
 from pydantic import BaseModel, Field
 
 from redrive.access import lookup
-from redrive.api.route import service_route
+from redrive.access.declaration import declaration_of
+from redrive.api.route import ApiRoute
 from redrive.errors import InvalidInput
 from redrive.operations.cancel.entry import CancelMixin
 from redrive.operations.cancel.keys import deliveries_of_key
@@ -55,4 +56,4 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
     return KeyCancellationResult(cancelled, running, max(0, len(delivery_ids) - cancelled - running))
 
 
-ROUTES: Final = (service_route("POST", "/cancel", cancel_by_key, CancelMixin.cancel),)
+ROUTES: Final = (ApiRoute("POST", "/cancel", cancel_by_key, declaration_of(CancelMixin.cancel)),)

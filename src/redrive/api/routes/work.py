@@ -42,7 +42,7 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
     Publishing is idempotent: repeating an event ID returns the original result. If the payload differs, the API returns
     409 and publishes nothing.
     """
-    events = _convert_each(given.events, "events", _to_event)
+    events = convert_each(given.events, "events", _to_event)
     if caller.actor.event_types is not None and any(event.destination is not None for event in events):
         await run_in_threadpool(_check_destinations, caller, events)
     try:
@@ -76,12 +76,13 @@ def _to_event(request: NewEvent) -> Event:
     elif isinstance(request.payload, str) and is_json_type(request.content_type):
         # Encode the string as a JSON value, so that it is not mistaken for JSON text.
         fields["payload"] = canonical_json(request.payload)
-    fields["event_id"] = _idempotency_key(request.event_id, fields.pop("unique"), "event_id")
+    fields["event_id"] = idempotency_key(request.event_id, fields.pop("unique"), "event_id")
     fields["channels"] = tuple(request.channels or ())
     return Event(**fields)
 
 
-def _idempotency_key(key: Key, unique: bool, param: str) -> Key | Unique:
+def idempotency_key(key: Key, unique: bool, param: str) -> Key | Unique:
+    """Return the key in the parameter ``param``, or ``UNIQUE`` if the request sets ``unique`` instead."""
     if (key is None) is not unique:
         raise InvalidInput(f"set exactly one of {param} and unique", param=param)
     return UNIQUE if unique else key
@@ -111,7 +112,7 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
         fields = dict(vars(job))
         if job.policy is not None:
             fields["policy"] = _to_policy(job.policy)
-        fields["key"] = _idempotency_key(job.key, fields.pop("unique"), "key")
+        fields["key"] = idempotency_key(job.key, fields.pop("unique"), "key")
         return JobSpec(**fields)
 
     return to_spec
@@ -131,7 +132,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
     and enqueues nothing.
     """
     app = caller.app
-    jobs = _convert_each(given.jobs, "jobs", job_converter(caller))
+    jobs = convert_each(given.jobs, "jobs", job_converter(caller))
     try:
         with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
             results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)
@@ -154,7 +155,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
 # Shared helpers
 
 
-def _convert_each[T](items: Sequence[Any], name: str, convert: Callable[[Any], T]) -> list[T]:
+def convert_each[T](items: Sequence[Any], name: str, convert: Callable[[Any], T]) -> list[T]:
     """Convert each item with ``convert``, adding the item's index to any error's ``param``."""
     converted_items = []
     for index, item in enumerate(items):

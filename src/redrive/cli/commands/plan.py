@@ -11,7 +11,7 @@ from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
     EXCLUSION_LABELS,
-    Mended,
+    FixReason,
     ReplayId,
     format_replay,
     print_approval_steps,
@@ -37,7 +37,9 @@ from redrive.process.dry_run import describe_change
 lazy from redrive.operations.replays.rules import is_stored
 
 
-def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
+def create(
+    session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: FixReason = None
+) -> int | None:
     """Save a fixed set of dead letters as a replay plan, without sending anything.
 
     Shows which deliveries are included and why others are excluded. Without --reason, this is only a preview. A large

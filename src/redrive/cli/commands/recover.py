@@ -10,7 +10,7 @@ import typer
 from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.replay_output import (
-    Mended,
+    FixReason,
     format_replay,
     is_interactive,
     print_approval_steps,
@@ -57,7 +57,7 @@ def register(app: typer.Typer) -> None:
 def recover(
     session: CliSession,
     options: dict[str, Any],
-    reason: Mended = None,
+    reason: FixReason = None,
     dry_run: DryRun = False,
     yes: Yes = False,
     deliveries: Subjects = None,

@@ -9,7 +9,7 @@ from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
-    Mended,
+    FixReason,
     Wait,
     is_interactive,
     show_preview,
@@ -33,7 +33,7 @@ def replay(
     session: CliSession,
     options: dict[str, Any],
     deliveries: Ids = None,
-    reason: Mended = None,
+    reason: FixReason = None,
     wait: Wait = "1m",
     yes: Yes = False,
 ) -> int | None:

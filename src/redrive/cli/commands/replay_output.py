@@ -109,7 +109,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
 }
 _MAX_SUGGESTIONS: Final = 5
 ReplayId = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
-Mended = Annotated[
+FixReason = Annotated[
     str | None,
     typer.Option("--reason", help="Description of your fix, for the audit log; omit for a preview", metavar="TEXT"),
 ]
