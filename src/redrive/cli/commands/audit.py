@@ -42,7 +42,9 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 
 def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     now = session.now()
-    times = {name: read_past(options[name], now, name) for name in ("since", "until") if name in options}
+    times: dict[str, Any] = {
+        name: read_past(options[name], now, name) for name in ("since", "until") if name in options
+    }
     return AuditFilter(**options | times)
 
 
