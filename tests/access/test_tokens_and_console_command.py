@@ -120,4 +120,6 @@ def test_tokens_are_created_listed_and_revoked() -> None:
     assert f"revoked {token['id']}" in ok("token", "revoke", token["id"], "--reason", "lost").out
     assert "revoked" in ok("token", "list").out
     assert run("token", "create", "--role", "root").code == 2
+    misspelled = run("token", "create", "--role", "viewer", "--tenant", "acme")
+    assert (misspelled.code, "--only" in misspelled.err, "--all-tenants" in misspelled.err) == (2, True, False)
     assert run("token", "revoke", "tok_x").code == 1

@@ -330,6 +330,8 @@ def test_backup_and_ledger_copy_keep_the_secrets_encrypted_and_usable(saas, tmp_
     for url in (f"sqlite:///{tmp_path}/backup.db", database):
         assert not any(text.encode() in dump(url) for text in ("badger", endpoint.secret, KEY))
         with Redrive(url, secret_keys=KEY, endpoint_address_policy=saas.app.address_policy) as app:
+            if url != database:
+                app.declare_original(reason="restored")
             app.run(burst=True)
             assert not app.publish(
                 "order.paid", {"order": 1}, event_id=1, tenant="acme", destination=endpoint.id

@@ -10,9 +10,10 @@ from tests.support.console_rig import console_rig
 from tests.support.engine_support import drain, make_app
 from tests.support.world import world as open_world
 
-from redrive import InvalidInput, Permanent
+from redrive import InvalidInput, NotFound, Permanent
 from redrive.api import Api
 from redrive.domain.actor import Role
+from redrive.domain.delivery import DeadLetterState
 from redrive.domain.limits import Gate
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.replays.preview import Selection
@@ -70,6 +71,28 @@ def test_selection_refuses_none_in_a_copied_filter(original, replace):
     for filters in (widened, copy.deepcopy(widened), widened.replace(status=503)):
         with pytest.raises(InvalidInput, match="tenant"):
             Selection(filters)
+
+
+@pytest.mark.slow
+def test_client_does_not_drop_an_empty_tenant_or_a_closed_state(tmp_path):
+    with open_world(tmp_path / "ledger.db", tmp_path, sweep=False) as world:
+        client, before = world.client(), world.snapshot(world.other)
+        assert list(client.destinations.list(tenant="")) == []
+        with pytest.raises(NotFound):
+            client.destinations.remove(world.other.destination, tenant="", reason="testing")
+        discarded = DeadLetterFilter(tenant=world.other.name, state=DeadLetterState.DISCARDED)
+        with pytest.raises(InvalidInput, match="only to open"):
+            client.plans.create(Selection(discarded), reason="testing")
+        assert world.snapshot(world.other) == before
+
+
+def test_text_is_not_taken_as_a_switch(tmp_path):
+    with make_app(tmp_path) as app:
+        with pytest.raises(InvalidInput, match="everything"):
+            app.pause(everything="false", reason="testing")
+        with pytest.raises(InvalidInput, match="allow_in_doubt"):
+            app.recover(handler="mail", allow_in_doubt="false", reason="testing")
+        assert list(app.list_pauses()) == []
 
 
 def test_selection_accepts_a_narrowed_filter_and_can_be_copied():

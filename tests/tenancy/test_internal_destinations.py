@@ -50,6 +50,13 @@ def test_restricted_admin_can_neither_see_nor_control_it(world, jobs, tenant):
         destinations.add("mine", SETTINGS, internal=True)
 
 
+def test_restricted_viewer_cannot_list_it_or_probe_other_tenants_names(world, jobs):
+    naming = world.client(tenants=[world.own.name]).operations.naming
+    assert {key for key in naming.labels() if key.startswith("dst_")} == naming.destinations().keys()
+    with pytest.raises(Forbidden):
+        naming.resolve(tenant=world.own.name, handler="parse", new_limit=True)
+
+
 def test_operator_of_all_tenants_can_disable_it_but_not_configure_it(world, jobs):
     destinations, operator = world.app.destinations, Actor("ada", Role.APPROVER)
     for method, arguments in (

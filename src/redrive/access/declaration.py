@@ -26,9 +26,9 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
-from redrive.process.argument_types import parameter_names, reports_wrong_types
+from redrive.process.argument_types import parameter_names, reports_wrong_types, require_type
 from redrive.worker.parent_tenant import require_tenant
-lazy from redrive.access.request import refuse_unknown_options
+lazy from redrive.access.request import refuse_unknown_options, request_fields
 
 _PER_TENANT_SELECTORS: Final = ("key", "event_id", "lock", "sequence")
 
@@ -232,6 +232,7 @@ def operation[**P, R](
             arguments = dict(zip(names, args, strict=False), **kwargs)
             if takes_options:
                 refuse_unknown_options(method, kwargs)
+            _refuse_text_switches(method, arguments)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
             is_keyed = kwargs.get("idempotency_key") is not None  # the caller's retry finds a keyed creation again
@@ -247,6 +248,21 @@ def operation[**P, R](
         return reports_wrong_types(authorized)
 
     return decorate
+
+
+def _refuse_text_switches(method: Callable[..., Any], arguments: Mapping[str, Any]) -> None:
+    """Refuse text as a boolean argument. ``"false"`` from a form or a variable would count as true."""
+    for name in _switch_names(method):
+        if isinstance(arguments.get(name), str):
+            require_type(arguments[name], bool, name)
+
+
+@functools.cache
+def _switch_names(method: Callable[..., Any]) -> tuple[str, ...]:
+    if _takes_options(method):
+        return tuple(name for name, field in request_fields(method).items() if field.types == (bool,))
+    defaults = inspect.unwrap(method).__kwdefaults__ or {}
+    return tuple(name for name, default in defaults.items() if isinstance(default, bool))
 
 
 def _takes_options(method: Callable[..., Any]) -> bool:

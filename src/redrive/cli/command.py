@@ -162,6 +162,14 @@ class _Presentation:
 class CliCommand(_Presentation, TyperCommand):
     """A command with redrive's help."""
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the arguments. For ``token create --tenant``, Typer would suggest the opposite, ``--all-tenants``."""
+        flags = {flag for param in self.params for flag in param.opts}
+        names_tenant = any(argument.partition("=")[0] in ("--tenant", "--only-tenant") for argument in args)
+        if names_tenant and "--only" in flags and "--tenant" not in flags:
+            ctx.fail("To restrict the token to a tenant, pass --only TENANT.")
+        return super().parse_args(ctx, args)
+
 
 class CliGroup(_Presentation, TyperGroup):
     """A command group with redrive's help, which suggests commands for a typo."""

@@ -6,7 +6,7 @@ from typing import Final, Self
 
 from redrive.domain.event_filter import EventFilter, filter_matches
 from redrive.domain.handlers import SWEEPS
-from redrive.domain.values import check_label, check_slug
+from redrive.domain.values import check_label, check_slug, tenant_name
 from redrive.errors import Forbidden, InvalidInput
 
 
@@ -236,3 +236,8 @@ def require_work_permission(actor: str, handler: str) -> None:
     """Raise :class:`~redrive.errors.Forbidden` if the handler runs sweeps and the actor is not a full admin."""
     if handler in SWEEPS:
         require_permission(actor, Role.ADMIN, "run sweeps", None)
+
+
+def within_tenant(actor: str, tenant: str | int) -> Actor:
+    """Return an actor that finds only this tenant's IDs and names."""
+    return (actor if isinstance(actor, Actor) else Actor(actor, Role.ADMIN)).within(tenant_name(tenant))

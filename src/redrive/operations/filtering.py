@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
-from redrive.domain.actor import Actor, Role
+from redrive.domain.actor import within_tenant
 from redrive.domain.delivery import Disposition
 from redrive.domain.filters import FILTER_NAMES, NamedTask
 from redrive.domain.selectors import OMITTED, refuse_missing
@@ -41,11 +41,6 @@ def read_target(deliveries: str | Iterable[str], options: Mapping[str, Any], act
     for name in filters:
         raise InvalidInput(f"`{name}` does not apply to an ID", param=name, hint=f"remove `{name}`")
     return Target(check_ids(deliveries), {}, actor)
-
-
-def within_tenant(actor: str, tenant: str | int) -> Actor:
-    """Return an actor that finds only this tenant's IDs and names."""
-    return (actor if isinstance(actor, Actor) else Actor(actor, Role.ADMIN)).within(tenant_name(tenant))
 
 
 def check_ids(ids: str | Iterable[str]) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from redrive.access.request import RequestField, request_fields
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import Policy, policy_table
 from redrive.domain.selectors import OMITTED, refuse_missing
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import InvalidInput
 from redrive.webhooks.masking import MaskedUrl
 from redrive.webhooks.setting_changes import SETTING_NAMES, apply_changes
@@ -18,7 +19,7 @@ from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DEFAULT_CERTIFICATE, 
 from redrive.wire.caller import Caller
 from redrive.wire.forms import FormFinder, JsonField, ValueForm
 from redrive.wire.parser import REQUEST_CONFIG, RequestParser, parsed_by
-from redrive.wire.values import MAX_ITEMS, Integer, Text, json_type
+from redrive.wire.values import MAX_ITEMS, Integer, JsonType, Text, json_type
 
 
 def _check_seconds(value: Any, name: str, caller: Caller) -> Any:
@@ -117,17 +118,25 @@ def _encode_setting(value: Any) -> Any:
 
 
 class TenantForm(ValueForm):
-    """The tenant of a destination. For a token with one tenant, ``default`` means that tenant."""
+    """The tenant of a destination. For a token with one tenant, ``default`` means that tenant.
+
+    An internal destination's tenant is empty. It is sent as it is, because omitting it would select other tenants.
+    """
+
+    def __init__(self, field: RequestField) -> None:
+        super().__init__(field, value_type=JsonType(Text, tenant_name))
 
     def read(self, sent: Mapping[str, Any], caller: Caller) -> Any:
         """Return the tenant, if the request names one."""
-        return caller.explicit_tenant(sent.get("tenant")) or OMITTED
+        tenant = caller.explicit_tenant(sent.get("tenant"))
+        if tenant is None:
+            return OMITTED
+        return tenant if tenant == NO_OWNER else check_label(tenant, "tenant")
 
     def write(self, argument: Any) -> dict[str, Any]:
-        """Return the parameter. An internal destination's empty tenant is omitted."""
-        if argument is self._default or argument == NO_OWNER:
-            return {}
-        refuse_missing({"tenant": argument})
+        """Return the parameter."""
+        if argument is not self._default and argument != NO_OWNER:
+            refuse_missing({"tenant": argument})
         return super().write(argument)
 
 

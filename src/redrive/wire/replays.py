@@ -44,7 +44,9 @@ class SelectionForm:
 
     def write(self, argument: Selection) -> dict[str, Any]:
         """Return the selection's parameters."""
-        filters = self._filter.write(argument.filter.replace(state=DeadLetterState.OPEN))
+        if argument.filter.state != DeadLetterState.OPEN:
+            raise InvalidInput("an action applies only to open dead letters", param="state", hint="omit state")
+        filters = self._filter.write(argument.filter)
         return filters | write_arguments(self._options, {name: getattr(argument, name) for name in self._options})
 
 

@@ -68,7 +68,7 @@ def test_resend_warns_only_of_sequenced_events(rig):
 @pytest.mark.full_except("sqlite")
 def test_halted_replay_names_the_way_to_keep_the_order(rig, monkeypatch):
     # The command would use PostgreSQL's clock, and ignore failures that the test's clock has dated in the future.
-    monkeypatch.setattr("redrive.operations.recover.recovery.ledger_now", lambda tx, estimate: rig.harness.now + 1000)
+    monkeypatch.setattr("redrive.operations.bulk.run.ledger_now", lambda tx, estimate: rig.harness.now + 1000)
     rig.dead(range(3), sequence="s")
     replay = rig.replay()
     rig.step()

@@ -3,12 +3,11 @@
 from typing import Any, cast
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation, post
-from redrive.domain.actor import Role
+from redrive.domain.actor import Role, within_tenant
 from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.operations.correct.correction import CorrectingApp, Correction
-lazy from redrive.operations.filtering import within_tenant
 
 
 class CorrectMixin(OperationHost):

@@ -5,8 +5,9 @@ from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation, post
-from redrive.domain.actor import Role, event_types_of, has_limited_scope, is_unrestricted_actor, tenants_of
+from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.filters import ScopeOptions
+from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import scope_names
 from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL
@@ -48,6 +49,8 @@ class Naming:
             NotFound: ``tenant`` has no destination with this name, or a new limit's destination is unknown.
         """
         if new_limit:
+            if not is_unrestricted_actor(actor):  # the result would show which names other tenants use
+                raise Forbidden(f"access to all tenants is required to set limits; {actor} is limited", param="actor")
             return self._ledger.read_sync(lambda tx: select_scope(tx, actor, options, is_limit=True))
         return self._ledger.read_sync(lambda tx: find_scopes(tx, actor, options))
 
@@ -84,7 +87,7 @@ class Naming:
     )
     def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
-        ids = None if event_types_of(actor) is None else self.destinations(actor=actor).keys()
+        ids = None if is_unrestricted_actor(actor) else self.destinations(actor=actor).keys()
         return self._ledger.read_sync(lambda tx: scope_names.destination_labels(tx, tenants_of(actor), ids))
 
     @operation(

@@ -3,10 +3,9 @@
 from typing import Any
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role
+from redrive.domain.actor import Role, within_tenant
 from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
-lazy from redrive.operations.filtering import within_tenant
 lazy from redrive.operations.show.subjects import load_subject
 
 

@@ -7,7 +7,15 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.audit_descriptions import AuditChange
 from redrive.access.declaration import BY_TENANT, get, operation
-from redrive.domain.actor import DEFAULT_TENANT, Role, can_access, has_limited_scope, is_unrestricted_actor, tenants_of
+from redrive.domain.actor import (
+    DEFAULT_TENANT,
+    Role,
+    can_access,
+    has_limited_scope,
+    is_unrestricted_actor,
+    tenants_of,
+    within_tenant,
+)
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.plan_wording import plan_wording
@@ -21,7 +29,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
-from redrive.operations.filtering import within_tenant
 
 MAX_ENTRIES: Final = 500
 """Maximum number of audit entries (the newest) and of deliveries in a timeline."""
