@@ -94,10 +94,10 @@ class Shop:
             finally:
                 checkpoints.interrupts = False
 
-    def _export_rows(self, ctx: Context, number: int, page: int) -> None:
-        for row in range(ctx.saved or 0, 2):
+    def _export_rows(self, ctx: Context | None, number: int, page: int) -> None:
+        assert ctx is None, "a called task has no job, so it cannot move its caller's checkpoint"
+        for row in range(2):
             self.effects["row", number, page, row] += 1
-            ctx.checkpoint(row + 1)
 
     def _record(self, effect: str, number: int) -> None:
         self.effects[effect, number] += 1
