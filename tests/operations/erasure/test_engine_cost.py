@@ -37,6 +37,7 @@ class MeteredLedger:
 
     def __init__(self, ledger):
         self.ledger, self.costs = ledger, Counter()
+        self.peek_sync, self.where = ledger.peek_sync, ledger.where
 
     def transact_sync(self, operation, point):
         def measure(tx, now):

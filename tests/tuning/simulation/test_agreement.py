@@ -142,6 +142,25 @@ def beat_on_the_loop(heartbeat: Heartbeat) -> None:
     asyncio.get_running_loop().call_later(heartbeat.next_delay(), beat)
 
 
+def measure_real_run(
+    workload: Workload, policy: str, seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> tuple[int, int, float]:
+    """Return the attempts, dead letters and median latency of a scenario on real workers."""
+    url = f"sqlite:///{tmp_path / f'ledger-{seed}.db'}"
+    with virtual_time(monkeypatch, seed=seed) as loop, ExitStack() as stack:
+        Redrive(url, clock=loop.now_us).init()
+        real = RealRun(loop, stack, url, workload, policy)
+        histories = [
+            list(real.producer.operations.attempts(delivery_id)) for delivery_id in run(loop, real.deliver_all())
+        ]
+    latencies = [
+        history[-1].ended_at - EPOCH_US - arrived_at
+        for history, arrived_at in zip(histories, workload.arrivals, strict=True)
+        if history and history[-1].outcome == "delivered"
+    ]
+    return sum(map(len, histories)), len(histories) - len(latencies), median(latencies)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "policy"),
@@ -161,19 +180,10 @@ def test_simulation_agrees_with_real_workers(
 
     monkeypatch.setattr("redrive.worker.jobs.outcome_of", lambda failed: failed.outcome)
     monkeypatch.setattr(Heartbeat, "start", beat_on_the_loop)
-    url = f"sqlite:///{tmp_path / 'ledger.db'}"
-    with virtual_time(monkeypatch, seed=1) as loop, ExitStack() as stack:
-        Redrive(url, clock=loop.now_us).init()
-        real = RealRun(loop, stack, url, workload, policy)
-        histories = [
-            list(real.producer.operations.attempts(delivery_id)) for delivery_id in run(loop, real.deliver_all())
-        ]
-    latencies = [
-        history[-1].ended_at - EPOCH_US - arrived_at
-        for history, arrived_at in zip(histories, workload.arrivals, strict=True)
-        if history and history[-1].outcome == "delivered"
-    ]
-    attempts, dead_letters, p50 = sum(map(len, histories)), len(histories) - len(latencies), median(latencies)
+    # One probe's timing decides the fate of several deliveries, so a single run with a circuit breaker is too noisy.
+    seeds = (1, 2, 3) if name == "breaker" else (1,)
+    runs = [measure_real_run(workload, policy, seed, tmp_path, monkeypatch) for seed in seeds]
+    attempts, dead_letters, p50 = map(median, zip(*runs, strict=True))
     print(
         f"{name}, simulated / real: attempts {simulated.attempts} / {attempts}, "
         f"dead letters {simulated.dead_letters} / {dead_letters}, p50 {simulated.p50_us} / {p50:.0f} us"

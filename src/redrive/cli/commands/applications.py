@@ -34,7 +34,7 @@ def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
     session.out.line(f"forgot application {name}")
     if released:
         session.out.note(
-            f"define these schedules in another application, or retire them with redrive schedule remove: "
-            f"{', '.join(released)}"
+            f"no application owns these schedules now: {', '.join(released)}; define each in another application, "
+            "or run: redrive schedule remove NAME --reason retired"
         )
     return 0

@@ -73,7 +73,7 @@ def _migrate(db: Connection, policy: str, table: str) -> None:
         db.execute(sa.update(ARCHIVE).where(is_pending, ARCHIVE.c.tenant == tenant).values(linked_tenants=linked))
         _log.warning(
             "the holds of %s also apply to the %s archives of tenant %s, whose rows seem to have moved there;"
-            " if it was renamed or merged, record that with: redrive sweep move-tenant",
+            " if it was renamed or merged, record that with: redrive sweep move-tenant OLD NEW",
             *(", ".join(linked), policy, tenant),
         )
     db.execute(sa.update(ARCHIVE).where(is_pending).values(linked_tenants=[]))

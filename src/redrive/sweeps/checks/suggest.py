@@ -134,8 +134,8 @@ class _Draft:
         if self._options.get("tenant"):
             self._add_comment(
                 "REVIEW: with an archive, every tenant's holds and pauses keep all archived rows. If rows never change "
-                "tenant, or you record each rename and merger with redrive sweep move-tenant, set permanent_tenants "
-                "to true. Otherwise set it to false."
+                "tenant, or you record each rename and merger with redrive sweep move-tenant OLD NEW, set "
+                "permanent_tenants to true. Otherwise set it to false."
             )
         self._suggest_references()
         if rows := self._suggest_holds(name):

@@ -18,7 +18,7 @@ NO_TENANT: Final = "redrive.no-tenant"
 """The name under which reports, jobs and archives list the rows that lack a tenant."""
 NO_TENANT_HINT: Final = 'set without_tenant = "sweep" in the policy to delete them, or "ignore" to keep them'
 PERMANENT_TENANTS_HINT: Final = (
-    "if rows never change tenant, or you record each rename and merger with redrive sweep move-tenant,"
+    "if rows never change tenant, or you record each rename and merger with redrive sweep move-tenant OLD NEW,"
     " set permanent_tenants = true in the policy"
 )
 
