@@ -119,6 +119,7 @@ SUBCOMMAND_MODULES: Final = {
     "policy tune": "tune",
     "policy simulate": "simulate",
     "config version": "setup",
+    "token portal-link": "portal_link",
 }
 """The subcommands that are defined outside their parent's module, which registers them under these full names."""
 

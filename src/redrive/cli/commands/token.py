@@ -7,12 +7,11 @@ import typer
 
 from redrive.access.tokens import Tokens, TokenView
 from redrive.cli.command import command
-from redrive.cli.operation_options import operation_command, operation_options
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
 from redrive.domain.text import plural
-from redrive.endpoints.service import Endpoints
 from redrive.errors import InvalidInput
 
 group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
@@ -111,25 +110,6 @@ def revoke(
     return 0
 
 
-def portal_link(
-    session: CliSession,
-    portal_url: Annotated[str, typer.Argument(help="URL or path at which the portal is served", metavar="PORTAL_URL")],
-    tenant: Annotated[str, typer.Option("--tenant", help="Tenant whose portal the link opens", metavar="TENANT")],
-    options: dict[str, Any],
-) -> int | None:
-    """Create a link that opens a tenant's portal once, and print it.
-
-    Example: redrive token portal-link https://webhooks.example.com --tenant acme --read-only
-    """
-    endpoints = session.backend().endpoints(tenant)
-    url = endpoints.portal_link(portal_url, **options, actor=session.actor)
-    if session.out.is_table:
-        session.out.raw(url)
-    else:
-        session.out.document({"url": url})
-    return 0
-
-
 def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
     """Revoke the sign-in links and end the sessions of a tenant or a user.
 
@@ -148,9 +128,7 @@ def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
 
 
 _CREATE_FLAGS = {"tenants": "--only", "event_types": "--event-type", "lasts_us": "--for"}
-_LINK_OPTIONS = operation_options(Endpoints.portal_link, without=("portal_url",), flags={"expires_in": "--for"})
 operation_command(group, "create", create, Tokens.create, flags=_CREATE_FLAGS)
 command(group, "list")(list_)
 operation_command(group, "revoke", revoke, Tokens.revoke, without=("token_id",))
-command(group, "portal-link", settings=("actor",), options=_LINK_OPTIONS, changes=True)(portal_link)
 operation_command(group, "revoke-sessions", revoke_sessions, Tokens.revoke_sessions)
