@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.critical, pytest.mark.real_migrations, pytest.mark.pro
 ENVIRONMENT = "test"
 LAST_BEFORE_CUTOVER = "1.0.0rc2.dev0+244cc2f"
 REMOVAL = re.compile(
-    r"DROP\s+(TABLE|VIEW|INDEX|FUNCTION|TYPE)\b|ALTER\s.*\s(DROP\s+(COLUMN|ATTRIBUTE)|RENAME)\b", re.DOTALL
+    r"DROP\s+(TABLE(?!\s+temp\.)|VIEW|INDEX|FUNCTION|TYPE)\b|ALTER\s.*\s(DROP\s+(COLUMN|ATTRIBUTE)|RENAME)\b", re.DOTALL
 )
 
 

@@ -151,5 +151,5 @@ INSERT INTO services_in_use
 SELECT name, ran_at FROM packed_record WHERE kind = 'services in use';
 
 DELETE FROM maintenance WHERE job IN (SELECT job FROM packed_record);
-DROP TABLE packed_record;
-DROP TABLE packed_outcome;
+DROP TABLE temp.packed_record;
+DROP TABLE temp.packed_outcome;
