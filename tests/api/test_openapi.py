@@ -52,7 +52,7 @@ def test_every_operation_parameter_schema_and_property_has_a_description() -> No
         "paths./deliveries.get",
         "paths./deliveries.get.parameters.0",
         "components.schemas.Destination",
-        "components.schemas.SigningSecret.properties.ref",
+        "components.schemas.SecretSettings.properties.ref",
     }
     missing = [path for path, part in parts.items() if not part.get("description")]
     assert not missing, f"add says(...) or an entry in api/descriptions.toml for: {missing}"

@@ -32,7 +32,7 @@ _Seconds = Annotated[float, parsed_by(_check_seconds), WithJsonSchema({"type": "
 
 
 @with_config(REQUEST_CONFIG)
-class Timeouts(TypedDict, total=False):
+class TimeoutSettings(TypedDict, total=False):
     """Request timeouts, in seconds."""
 
     dns: _Seconds
@@ -43,7 +43,7 @@ class Timeouts(TypedDict, total=False):
 
 
 @with_config(REQUEST_CONFIG)
-class SigningSecret(TypedDict):
+class SecretSettings(TypedDict):
     """A reference to a signing secret."""
 
     ref: Text
@@ -58,8 +58,8 @@ _Pair = Annotated[list[Text], Field(min_length=2, max_length=2), AfterValidator(
 _SETTING_TYPES: Final[Mapping[str, Any]] = {
     "url": Annotated[Text, AfterValidator(MaskedUrl.from_request)],
     "policy": Annotated[dict[str, Any], Field(description=_POLICY_DESCRIPTION)],
-    "timeouts": Timeouts,
-    "secrets": Annotated[list[SigningSecret], Field(max_length=MAX_ITEMS)],
+    "timeouts": TimeoutSettings,
+    "secrets": Annotated[list[SecretSettings], Field(max_length=MAX_ITEMS)],
     **dict.fromkeys(("headers", "overrides"), Annotated[list[_Pair], Field(max_length=MAX_ITEMS)]),
 }
 """The settings whose JSON does not follow from their annotation."""

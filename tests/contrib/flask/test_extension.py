@@ -102,7 +102,7 @@ def test_cli_runner_reaches_each_application_and_keeps_exit_codes(shop):
         assert json.loads(runner.invoke(args="redrive init -o json").stdout)["path"].endswith(name)
     assert runner.invoke(args="redrive status --unknown").exit_code == 2
     assert "replay" in runner.invoke(args="redrive --help").stdout
-    assert shop.jobs.path == "library"
+    assert shop.jobs._path == "library"
 
 
 def test_tracebacks_and_logs_outside_the_cli_suggest_the_flask_command(shop):

@@ -36,7 +36,7 @@ _ABANDONED_AFTER_US: Final = HOUR
 _RESUME_FIRST_HINT: Final = "resume the paused work first; the replay's canary batch cannot be sent during a pause"
 
 
-class Planner:
+class ReplayPlanner:
     """Previews a selection and saves it as a plan. The calling operation has authorized the actor."""
 
     def __init__(self, ledger: Ledger, rules: RecoveryRules, queues: FindQueues = dict) -> None:

@@ -26,7 +26,7 @@ from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.kinds.base import invalid_cursor
 from redrive.operations.replays.kinds.registry import kind_of
 from redrive.operations.replays.pacing import Pacing
-from redrive.operations.replays.planner import Planner, audit_facts
+from redrive.operations.replays.planner import ReplayPlanner, audit_facts
 from redrive.operations.replays.preview import PlanPreview, SeenPlan, Selection
 from redrive.process.argument_types import require_type
 
@@ -78,7 +78,7 @@ class Plans:
         self._ledger = ledger
         self._queues = queues
         self._rules = rules or RecoveryRules()
-        self._planner = Planner(ledger, self._rules, queues)
+        self._planner = ReplayPlanner(ledger, self._rules, queues)
 
     @operation(Role.VIEWER, "view the replay rules", route=get("/redrives/rules", "show_approval_rule"))
     def rules(self, *, actor: str = "library") -> RecoveryRules:

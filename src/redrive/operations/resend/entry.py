@@ -12,7 +12,7 @@ from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.operations.replays.pacing import Pacing
-lazy from redrive.operations.replays.planner import Planner
+lazy from redrive.operations.replays.planner import ReplayPlanner
 lazy from redrive.operations.replays.preview import PlanPreview, SeenPlan
 lazy from redrive.operations.resend.selection import select_events
 
@@ -91,7 +91,7 @@ class ResendMixin(OperationHost):
         pacing = Pacing.from_options(
             {"rate": rate, "canary": canary, "halt_percent": halt_percent, "attempts": attempts}
         )
-        return Planner(self._apis.ledger, self._apis.recovery).create(
+        return ReplayPlanner(self._apis.ledger, self._apis.recovery).create(
             events, reason=reason, actor=actor, pacing=pacing, seen=seen, start=start, attended=attended
         )
 
@@ -119,4 +119,4 @@ class ResendMixin(OperationHost):
             NotFound: A delivery or the destination is unknown.
         """
         events, actor = select_events(self._apis.ledger, deliveries, options, actor)
-        return Planner(self._apis.ledger, self._apis.recovery).preview(events, actor, unpaused=unpaused)
+        return ReplayPlanner(self._apis.ledger, self._apis.recovery).preview(events, actor, unpaused=unpaused)
