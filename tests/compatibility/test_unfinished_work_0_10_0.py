@@ -97,6 +97,7 @@ def check_archive(app: Redrive, sweep_id: str, shop_url: str) -> None:
     app.run(burst=True)
     sweep = app.sweeps.show(sweep.id)
     assert (sweep.deleted, sweep.waiting, sweep.without_tenant) == (0, 1, 1)
+    app.sweeps.install()
     assert app.sweeps.restore(sweep_id, reason="mistake").restored == 2
     notes = "SELECT note.tenant_id, contact.id FROM note LEFT JOIN contact ON contact.id = contact_id ORDER BY note.id"
     assert execute(shop_url, notes) == [("acme", 1), (None, None)]

@@ -45,7 +45,7 @@ from redrive.ledger.limits.limit_scopes import ADAPTIVE, OPERATOR, LimitView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
-from redrive.operations.show.history import History
+from redrive.operations.show.history import destination_changes
 from redrive.tuning.estimates.advice import Advice, advise
 from redrive.tuning.estimates.history import read_histories
 from redrive.tuning.estimates.recovery import RecoveryEstimate
@@ -185,7 +185,7 @@ def show(visit: UserContext) -> Response:
     failures = destination_failures(visit, health)
     failing_types = _failing_job_types(visit, health, failures)
     destination = visit.app.destinations.get(health.destination) if health.tenant is not None else None
-    history = History(visit.app.ledger).destination(health.destination, actor=visit.actor)[::-1]
+    history = destination_changes(visit.app.ledger, health.destination, visit.actor)
     scope = load_limits(visit, _limit_scope(visit))
     last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
     test_result = last_test_result(history, health.since_at or 0)

@@ -28,7 +28,7 @@ from redrive.operations.bulk.candidates import to_waiting_filter
 from redrive.operations.replays.evidence import ORIGIN_DEPTH
 from redrive.operations.replays.pacing import DEFAULT_RATE, Pacing
 from redrive.operations.replays.preview import PlanPreview, Selection
-from redrive.operations.show.history import History
+from redrive.operations.show.history import destination_changes
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
@@ -360,7 +360,7 @@ def _blocked_destination(visit: UserContext, preview: PlanPreview) -> dict[str, 
     )
     if pause is None or blocked_id not in visit.destinations or visit.event_types is not None:
         return {"shut": blocked_id, "trial": None}
-    history = History(visit.app.ledger).destination(pause.name, actor=visit.actor)[::-1]
+    history = destination_changes(visit.app.ledger, pause.name, visit.actor)
     return {"shut": blocked_id, "trial": last_test_result(history, pause.paused_at)}
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.audit_descriptions import AuditChange
-from redrive.access.declaration import BY_TENANT, get, operation
+from redrive.access.declaration import BY_TENANT, declaration_of, get, operation
 from redrive.domain.actor import (
     DEFAULT_TENANT,
     Role,
@@ -80,6 +80,17 @@ class History:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
         from_text("rdr", replay_id.strip())
         return self.timeline(replay_id, actor=actor)
+
+
+def destination_changes(ledger: Ledger, destination_id: str, actor: str) -> list[TimelineEntry]:
+    """Return a destination's audit entries and throttling, newest first. Dead letters would crowd them off a page."""
+    declaration_of(History.destination).authorize(actor)
+
+    def query(tx: Tx) -> list[TimelineEntry]:
+        destination = lookup.resolve_limit_scope(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
+        return [*_audit_entries(tx, destination, actor), *_throttling_entries(tx, destination)]
+
+    return sorted(ledger.read_sync(query), key=lambda entry: entry.at)[::-1]
 
 
 def _event_entries(tx: Tx, event_id: str, actor: str) -> list[TimelineEntry]:
