@@ -42,6 +42,11 @@ def select_cancellation(
     if options.get("resolved") not in (None, "applied"):
         raise InvalidInput('resolved must be "applied" or None', param="resolved")
     target = read_target(deliveries, options, actor)
+    if options.get("dead") and not target.ids and not target.filters:  # the usual hint would select waiting work
+        raise InvalidInput(
+            "select dead letters with either IDs or filters",
+            hint="for example, set `destination`, or run: redrive cancel --dead dlv_... --reason TEXT",
+        )
     require_selection(target)
     if failure_id := sole_id(target.ids, "flr"):
         raise _failure_group_error(services, failure_id, target.actor)
