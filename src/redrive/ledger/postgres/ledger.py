@@ -45,7 +45,6 @@ from redrive.ledger.postgres.transact import THREAD_COUNT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies, workers
-from redrive.ledger.tables.legacy_keys import read_legacy_seq
 from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
@@ -120,8 +119,8 @@ class PostgresLedger:
         """
         with translate_errors(self.where), closing(connect(self.url)) as conn:
             check(conn, self.url)
-            environment, now, created_at = PsycopgTx(conn, self.url.schema).rows(sql("caller_begin"))[0]
-            self.has_legacy_ids = read_legacy_seq(PsycopgTx(conn, self.url.schema)) is not None
+            environment, now, created_at, legacy_seq = PsycopgTx(conn, self.url.schema).rows(sql("ledger_open"))[0]
+        self.has_legacy_ids = legacy_seq is not None
         self._transactions.observe(now)
         check_environment(environment, self.environment, self.where)
         return f"{environment}@{created_at}"

@@ -185,3 +185,7 @@ WHERE CASE c.relkind WHEN 'S' THEN NOT has_sequence_privilege(c.oid, 'USAGE') EN
 UNION ALL
 SELECT 'FUNCTION', f.proname::text, 'EXECUTE'
 FROM n JOIN pg_proc f ON f.pronamespace = n.oid WHERE NOT has_function_privilege(f.oid, 'EXECUTE')
+
+-- name: ledger_open (postgres)
+-- The facts that a process reads when it opens the ledger.
+SELECT environment, {schema}.clock_us(), created_at, legacy_seq FROM {schema}.ledger
