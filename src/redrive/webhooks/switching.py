@@ -37,6 +37,7 @@ def set_enabled(
     """Enable or disable a destination for an operator, with its row locked. Call :func:`set_holds` after the commit.
 
     Disabling a destination that was disabled automatically makes that manual, so no trial delivery re-enables it.
+    Enabling closes the circuit breaker, or probes the destination at once if it was already enabled.
     """
     if enabled:
         tx.run(sql("pause_for_disabled_time"), (row.destination_id, now, SYSTEM_ACTOR, actor))
@@ -53,6 +54,8 @@ def set_enabled(
         append_audit(
             tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled", code=code
         )
+    elif enabled:
+        destination_state.end_cooldown(tx, now, destination=row.destination_id, actor=actor, reason=reason)
 
 
 def disable_automatically(

@@ -1,6 +1,6 @@
-"""Update a destination's circuit breaker, trial delivery and history when it is disabled or enabled.
+"""Update a destination's circuit breaker, trial delivery and history when it is disabled, enabled or resumed.
 
-These functions run in the transaction that disables or enables the destination.
+These functions run in the transaction that makes the change.
 """
 
 from typing import Final
@@ -11,6 +11,7 @@ from redrive.domain.limits import Breaker, Gate, GateKind
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import failure_streaks
+from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
 FIRST_PROBE_US: Final = BreakerRules().probe_us
@@ -43,6 +44,16 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     tx.rows(sql("breaker_set"), (destination_id, int(Breaker.CLOSED), None, 0, 0))
     limit_scopes.delete_unused(tx, now)
     return True
+
+
+def end_cooldown(tx: Tx, now: int, *, destination: str, actor: str, reason: str | None) -> None:
+    """Allow an open circuit breaker's next trial delivery now. A receiver's Retry-After still applies.
+
+    Closing the breaker would waste the backlog's attempts if the fix did not work.
+    """
+    if tx.run(sql("breaker_end_cooldown"), (destination, now)):
+        target = str(Gate(GateKind.DESTINATION, destination))
+        append_audit(tx, now, actor, "gate.trial_requested", target, reason)
 
 
 def taken_over(tx: Tx, now: int, destination_id: str, why: str, code: ReasonCode = ReasonCode.OTHER) -> bool:

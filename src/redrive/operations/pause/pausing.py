@@ -23,6 +23,7 @@ from redrive.ledger.lifecycle.continuation import find_continuations, find_open_
 from redrive.ledger.lifecycle.holds import hold_waiting, set_hold
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
+from redrive.ledger.limits.destination_state import end_cooldown
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.limits.scope_names import refuse_limit_only_scope
 from redrive.ledger.queries import timeline as timelines
@@ -77,7 +78,7 @@ class Pausing:
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "library", progress: Callable[[int], None] | None = None
     ) -> PauseView:
-        """End a pause, so that the scope's deliveries can start immediately.
+        """End a pause, so that the scope's deliveries can start immediately. Probe a destination whose breaker is open.
 
         After a pause with ``stop_age``, deadlines are extended in batches. Workers handle running deliveries, and
         finish the batches if this process crashes. ``progress`` gets the number of batches completed.
@@ -87,7 +88,10 @@ class Pausing:
 
         def write(tx: Tx, now: int) -> PauseView:
             scope = effective_scope(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
-            return pauses.resume(tx, now, scope, actor=actor, reason=reason)
+            pause = pauses.resume(tx, now, scope, actor=actor, reason=reason)
+            if scope.kind is GateKind.DESTINATION:
+                end_cooldown(tx, now, destination=scope.name, actor=actor, reason=reason)
+            return pause
 
         ended_pause = self._ledger.transact_sync(write, "operator")
         chunks = 0

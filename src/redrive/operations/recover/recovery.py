@@ -22,6 +22,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.lifecycle import reservations
 from redrive.ledger.limits import limit_scopes
+from redrive.ledger.limits.destination_state import end_cooldown
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
@@ -47,7 +48,7 @@ from redrive.operations.replays.preview import (
     restrict_selection,
     selected_pages,
 )
-from redrive.operations.retry.early_retry import EarlyRetry, end_cooldown, retry_rate
+from redrive.operations.retry.early_retry import EarlyRetry, retry_rate
 
 STARTED: Final = "recovery.started"
 """Action of the audit entry that records a recovery. The entry also identifies a repeated confirmation."""

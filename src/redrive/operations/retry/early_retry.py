@@ -8,15 +8,14 @@ from typing import Any, override
 from redrive.domain.actor import is_unrestricted_actor, role_of
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.limits import Breaker, Gate, GateKind, Rate
+from redrive.domain.limits import Breaker, Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import SECOND
 from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import limit_scopes, pauses
-from redrive.ledger.statements import sql
-from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.limits.destination_state import end_cooldown
 from redrive.ledger.tx import Tx
 from redrive.operations.bulk.candidates import (
     BulkCandidate,
@@ -156,13 +155,6 @@ def retry_rate(rules: RecoveryRules, requested_rate: Rate | str | None, actor: s
     if requested_rate is None:
         return role_limit.rate
     raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {role_limit.rate}", param="rate")
-
-
-def end_cooldown(tx: Tx, now: int, *, destination: str, actor: str, reason: str) -> None:
-    """Allow a trial delivery. Closing the breaker would waste the backlog's attempts if the fix did not work."""
-    if tx.run(sql("breaker_end_cooldown"), (destination, now)):
-        target = str(Gate(GateKind.DESTINATION, destination))
-        append_audit(tx, now, actor, "gate.trial_requested", target, reason)
 
 
 def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], list[limit_scopes.LimitView]]:
