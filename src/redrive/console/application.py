@@ -48,7 +48,7 @@ from redrive.console.pages import (
     tenants,
     workers,
 )
-from redrive.console.request_context import SEEN_FIELD_PREFIX, THEME_COOKIE, THEMES, RequestContext, UserContext, assets
+from redrive.console.request_context import THEME_COOKIE, THEMES, RequestContext, UserContext, assets
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
 from redrive.log_redaction import redact_access_logs
@@ -272,13 +272,13 @@ class Console:
             if action is not None:
                 await self._access.check_page(request, description)
             actor = await self._access.actor(request)
+            form = dict(await read_form(request)) if action is not None else {}
+            secret, context.form = form.pop(TOKEN_FIELD, ""), form
             if actor is None and self._access.uses_host_auth:
                 await self._access.audit_denial(None, description, "not signed in")
                 raise Forbidden("you are not signed in", hint="sign in first")
-            form = dict(await read_form(request)) if action is not None else {}
         except RedriveError as exc:
             return await run_in_threadpool(_error_response, context, exc)
-        secret, context.form = form.pop(TOKEN_FIELD, ""), form
         if actor is not None:
             return await self._handle_authenticated(context, actor, page, action)
         if action is not None:
@@ -312,9 +312,7 @@ class Console:
                 response = await self._handle_authenticated(context, actor, action.act, action)
                 self._access.open_session(context.request, response, session)
                 return response
-        return await run_in_threadpool(
-            context.render, "not-done.html", status=401, doing=action.doing, seen=SEEN_FIELD_PREFIX
-        )
+        return await run_in_threadpool(context.render, "not-done.html", status=401, doing=action.doing)
 
     async def _serve_asset(self, request: Request) -> Response:
         asset = assets().get(request.path_params["name"])
@@ -357,7 +355,7 @@ class Console:
         return response
 
     async def _sign_out(self, request: Request) -> Response:
-        context = RequestContext(self._app, request, {})
+        context = RequestContext(self._app, request, {}, "/")
         response = RedirectResponse(context.href("/sign-in"), 303)
         try:
             await self._access.check_page(request, "sign out")
@@ -370,7 +368,7 @@ class Console:
 
     async def _cycle_theme(self, request: Request) -> Response:
         """Cycle through the light, dark and system themes."""
-        context = RequestContext(self._app, request, {})
+        context = RequestContext(self._app, request, {}, "/")
         try:
             await self._access.check_page(request, "change the theme")
             form = await read_form(request)

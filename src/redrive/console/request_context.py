@@ -168,6 +168,7 @@ class RequestContext:
             "hints": self.hints,
             "form": self.form,
             "posted": self.stands is not None,
+            "answers_post": self.request.method == "POST",
             "error": self.error,
             "edition": assets_version(),
             "version": __version__,

@@ -67,31 +67,34 @@ def behind_nginx(folder: Path, *options: str, **variables: str) -> Iterator[Depl
         options: Additional command-line options.
         variables: Additional environment variables.
     """
+    upstream_port = free_port()
+    with nginx_proxy(folder, upstream_port) as origin:
+        deployment = Deployment(
+            f"{origin}/redrive", f"http://127.0.0.1:{upstream_port}", folder / "nginx/site.crt", folder / "up.log"
+        )
+        service = (EXAMPLES / "redrive-console.service").read_text()
+        service = service.replace(":8787", f":{upstream_port}").replace("https://ops.example.com", origin)
+        (arguments,) = re.findall(r"^ExecStart=\S+ (.*)$", service, re.MULTILINE)
+        with _serving(command(*arguments.split(), *options), upstream_port, deployment.log, **variables):
+            yield deployment
+
+
+@contextmanager
+def nginx_proxy(folder: Path, upstream_port: int) -> Iterator[str]:
+    """Run nginx, which forwards ``/redrive/`` to a loopback port, and yield its origin."""
     home = folder / "nginx"
     home.mkdir(exist_ok=True)
-    port = upstream_port = free_port()
-    while upstream_port == port:
-        upstream_port = free_port()
-
-    def example(name: str) -> str:
-        text = (EXAMPLES / name).read_text()
-        text = text.replace("listen 443", f"listen 127.0.0.1:{port}").replace(":8787", f":{upstream_port}")
-        text = text.replace("/etc/ssl/ops.example.com", str(home / "site"))
-        return text.replace("https://ops.example.com", f"https://127.0.0.1:{port}")
-
-    deployment = Deployment(
-        f"https://127.0.0.1:{port}/redrive", f"http://127.0.0.1:{upstream_port}", home / "site.crt", folder / "up.log"
-    )
-    _write_certificate(deployment.certificate, home / "site.key")
+    port = free_port()
+    while port == upstream_port:
+        port = free_port()
+    site = (EXAMPLES / "nginx.conf").read_text()
+    site = site.replace("listen 443", f"listen 127.0.0.1:{port}").replace(":8787", f":{upstream_port}")
+    _write_certificate(home / "site.crt", home / "site.key")
     (home / "nginx.conf").write_text(MAIN)
-    (home / "site.conf").write_text(example("nginx.conf"))
-    (arguments,) = re.findall(r"^ExecStart=\S+ (.*)$", example("redrive-console.service"), re.MULTILINE)
+    (home / "site.conf").write_text(site.replace("/etc/ssl/ops.example.com", str(home / "site")))
     nginx = [str(required("nginx")), "-p", str(home), "-c", "nginx.conf", "-g", "error_log stderr;"]
-    with (
-        _serving(command(*arguments.split(), *options), upstream_port, deployment.log, **variables),
-        _serving(nginx, port, home / "error.log"),
-    ):
-        yield deployment
+    with _serving(nginx, port, home / "error.log"):
+        yield f"https://127.0.0.1:{port}"
 
 
 @contextmanager

@@ -2,17 +2,17 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
+from urllib.parse import urlencode
 
 from starlette.responses import Response
 
+from redrive.console.limit_form import limit_fields, load_own_limit, save_limit
 from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
-from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.limits import EACH, Gate, GateKind, Limit
-from redrive.domain.quantities import per_second_by_default
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.limits import inheritance, limit_scopes
 from redrive.ledger.limits.limit_scopes import LimitView
@@ -24,7 +24,6 @@ from redrive.ledger.tx import Tx
 from redrive.operations.limits.scopes import scope_options
 
 _EACH_DESTINATION: Final = Gate(GateKind.DESTINATION, EACH)
-_MAX_NUMBER: Final = 10**9
 _MAX_WAITING: Final = 20
 
 
@@ -53,26 +52,37 @@ def _limited_backlogs(tx: Tx, now: int, paused: set[Gate]) -> dict[Gate, Count]:
     }
 
 
-def _selected_scope(visit: UserContext) -> Gate:
-    if visit.param("destination") == EACH:
+def _parse_scope(values: Mapping[str, str]) -> Gate:
+    """Return the scope that a form or query string names."""
+    if values.get("destination") == EACH:
         return _EACH_DESTINATION
-    tenant, handler = check_label(visit.param("tenant") or EACH, "tenant"), visit.param("handler")
+    tenant, handler = values.get("tenant", EACH).strip(), values.get("handler", "").strip()
+    if not tenant:
+        raise InvalidInput("a tenant is required", param="tenant", hint="enter its name, or * to limit every tenant")
+    check_label(tenant, "tenant")
     return Gate.for_tenant(tenant, handler=check_label(handler, "handler")) if handler else Gate.for_tenant(tenant)
 
 
-def _load(visit: UserContext, scope: Gate) -> tuple[LimitView | None, Limit]:
-    """Return a scope's state, and the limit that it sets itself."""
-    view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, scope))
-    return view, Limit() if view is None else view.limit
+def _displayed_scope(visit: UserContext) -> Gate:
+    """Return the scope for which the form was opened. The user may have typed another."""
+    return _parse_scope({name: text for name, text in visit.request.query_params.items() if text.strip()})
+
+
+def _typed_scope(visit: UserContext) -> Gate:
+    return _parse_scope({**_scope_query(_displayed_scope(visit)), **visit.form})
+
+
+def _scope_query(scope: Gate) -> dict[str, str]:
+    return {scope.kind.label: scope.subject} | ({"handler": scope.handler} if scope.handler else {})
 
 
 def _form_values(scope: Gate, limit: Limit) -> dict[str, str]:
     """Return the fields that a scope can have, with its own values."""
-    values = {"rate": str(limit.rate or ""), "concurrency": str(limit.concurrency or "")}
-    if scope.kind is GateKind.TENANT and scope.handler is None:
-        values["max_waiting"] = str(limit.max_waiting or "")
-    if scope.template is not None:
-        values["exempt"] = "yes" if limit.exempt else "no"
+    values = limit_fields(limit)
+    if scope.kind is not GateKind.TENANT or scope.handler is not None:
+        del values["max_waiting"]
+    if scope.template is None:
+        del values["exempt"]
     return values
 
 
@@ -84,15 +94,17 @@ def _unknown_names(visit: UserContext, scope: Gate) -> list[Gate]:
 
 def show(visit: UserContext) -> Response:
     """List the limits named ``*`` and those of named tenants, and render the form for the selected one."""
+    if "load" in visit.request.query_params:  # drop the other fields, which belong to the previous scope
+        return visit.redirect("/limits", **_scope_query(_displayed_scope(visit)))
+    return _render(visit, _typed_scope(visit) if isinstance(visit.error, Conflict) else _displayed_scope(visit))
+
+
+def _render(visit: UserContext, scope: Gate, report: str | None = None) -> Response:
     views = [view for view in visit.app.limits.list(actor=visit.actor) if view.origin is not None]
     rows = [view for view in views if view.gate.is_template or view.gate.kind is GateKind.TENANT]
     rows.sort(key=lambda view: not view.gate.is_template)
-    scope = _selected_scope(visit)
-    view, limit = _load(visit, scope)
-    if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
-        visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
-    names = {scope.kind.label: scope.subject, "handler": scope.handler}
-    query = {name: value for name, value in names.items() if value}
+    view, limit = load_own_limit(visit, scope)
+    query = _scope_query(scope)
     backlogs = visit.app.ledger.read_sync(
         lambda tx: _limited_backlogs(tx, visit.now, set(map(limit_scope_of, visit.pauses)))
     )
@@ -105,40 +117,22 @@ def show(visit: UserContext) -> Response:
         waiting=visit.app.ledger.read_sync(
             lambda tx: limit_scopes.find_many(tx, visit.now, list(backlogs)[:_MAX_WAITING])
         ),
-        proposed={name: text for name in ("rate", "concurrency") if (text := visit.param(name))},
+        proposed={name: text for name in ("rate", "concurrency") if (text := visit.request.query_params.get(name))},
         scope=scope,
         query=query,
         view=view,
         fields=_form_values(scope, limit),
-        digest=limit.digest,
+        etag=limit.etag,
+        report=report,
+        here=visit.current_path if visit.stands is None else f"/limits?{urlencode(query)}",
         unknown=_unknown_names(visit, scope),
     )
 
 
 def save(visit: UserContext) -> Response:
-    """Save the edited fields of the selected scope. Raises :class:`Conflict` after a concurrent edit."""
+    """Save the form's limits for the scope that it names."""
     require_permission(visit.actor, Role.OPERATOR, "set limits", None)
-    scope, reason = _selected_scope(visit), visit.form.get("reason", "")
-    check_reason(reason)
-    _, limit = _load(visit, scope)
-    if visit.displayed_values.get("limits", limit.digest) != limit.digest:
-        hint = "nothing was saved. Review the current values and save again"
-        raise Conflict("someone else changed the limits while you were editing", hint=hint)
-    if not (changes := _parse_edits(visit.form, _form_values(scope, limit))):
-        raise InvalidInput("no changes to save", hint="edit a limit first")
-    visit.app.limits.set(scope, reason=reason, actor=visit.actor, seen=limit, **changes)
-    return visit.redirect("/limits", **{scope.kind.label: scope.subject}, handler=scope.handler)
-
-
-def _parse_edits(form: Mapping[str, str], current_values: Mapping[str, str]) -> dict[str, Any]:
-    changes: dict[str, Any] = {}
-    for name, current_text in current_values.items():
-        if (text := form.get(name, current_text).strip()) == current_text:
-            continue
-        if name == "exempt":
-            changes[name] = text == "yes"
-        elif name == "rate":
-            changes[name] = per_second_by_default(text) or None
-        else:
-            changes[name] = parse_whole_number(text, name, _MAX_NUMBER) if text else None
-    return changes
+    scope = _typed_scope(visit)
+    report = save_limit(visit, scope, was_displayed=scope == _displayed_scope(visit))
+    visit.form = {}
+    return _render(visit, scope, report)

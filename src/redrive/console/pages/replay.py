@@ -20,6 +20,7 @@ from redrive.console.formatting import (
     plural,
     shorten_timestamps,
 )
+from redrive.console.limit_form import STALE_FORM_HINT
 from redrive.console.pages.home import Headline
 from redrive.console.pages.replays import (
     PreflightCheck,
@@ -352,6 +353,9 @@ def resume(visit: UserContext) -> Response:
 
 def set_rate(visit: UserContext) -> Response:
     """Change the replay's rate, up to the planned rate."""
+    current = str(_get_replay(visit).pace).removesuffix("/s")
+    if visit.displayed_values.get("rate", current) != current:
+        raise Conflict("the rate changed while you were editing", hint=STALE_FORM_HINT)
     rate = _form_rate(visit)
     if rate is None:
         raise InvalidInput("rate is required", param="rate")

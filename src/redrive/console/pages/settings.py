@@ -4,13 +4,12 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from redrive.console.pages.destinations import load_limits
+from redrive.console.limit_form import STALE_FORM_HINT, limit_fields, load_own_limit, save_limit
 from redrive.console.request_context import UserContext
-from redrive.domain.limits import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.times import format_span
 from redrive.webhooks.model import Destination
 from redrive.webhooks.privileged_settings import may_set_all
@@ -20,9 +19,6 @@ from redrive.webhooks.url import parse_url
 
 _DURATION_LABELS: Final = {"max_age": "Max age", "base": "Initial backoff", "cap": "Max backoff"}
 _LIMITS: Final = ("rate", "concurrency")
-_CONFLICT_HINT: Final = (
-    "nothing was saved. The form now shows the current values with your edits: review them and save again"
-)
 
 
 def requested_destination(visit: UserContext) -> Destination:
@@ -32,12 +28,10 @@ def requested_destination(visit: UserContext) -> Destination:
     return destination
 
 
-def show(visit: UserContext) -> Response:
+def show(visit: UserContext, report: str | None = None) -> Response:
     """Render the settings forms."""
     destination = requested_destination(visit)
-    scope = load_limits(visit, Gate(GateKind.DESTINATION, destination.destination_id))
-    if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
-        visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
+    scope, own_limit = load_own_limit(visit, Gate(GateKind.DESTINATION, destination.destination_id))
     return visit.page(
         "settings.html",
         "destinations",
@@ -48,48 +42,20 @@ def show(visit: UserContext) -> Response:
         shown=_initial_form_values(destination.settings),
         times=_DURATION_LABELS,
         unknown=[mode.value for mode in OnUnknown if mode is not OnUnknown.CONFIRM or destination.settings.confirm],
-        edition=destination.settings.digest(),  # submitted with the form, to detect concurrent edits
+        digest=destination.settings.digest(),  # submitted with the form, to detect concurrent edits
         whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
         rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
-        limits={**_limit_form_values(scope), "limits": _configured_limit(scope).digest},
+        limits={name: limit_fields(own_limit)[name] for name in _LIMITS} | {"limits": own_limit.etag},
+        report=report,
         inherited={name: f"inherits {getattr(scope, name)}" for name in (scope.inherited if scope else ())},
     )
 
 
-def _configured_limit(scope: LimitView | None) -> Limit:
-    """Return the explicitly configured limits."""
-    return Limit() if scope is None else scope.limit
-
-
-def _limit_form_values(scope: LimitView | None) -> dict[str, str]:
-    """Return the effective limits as form values, except the inherited ones."""
-    return {
-        name: "" if scope is None or name in scope.inherited else str(getattr(scope, name) or "") for name in _LIMITS
-    }
-
-
 def limit(visit: UserContext) -> Response:
-    """Set the rate and concurrency limits for all workers. Raises :class:`Conflict` after a concurrent edit."""
-    destination, reason = requested_destination(visit), visit.form.get("reason", "")
-    check_reason(reason)
-    scope = Gate(GateKind.DESTINATION, destination.destination_id)
-    view = load_limits(visit, scope)
-    current_limit, displayed_values = _configured_limit(view), {**_limit_form_values(view), **visit.displayed_values}
-    if displayed_values.get("limits", current_limit.digest) != current_limit.digest:
-        raise Conflict("someone else changed the limits while you were editing", hint=_CONFLICT_HINT)
-    edits = {
-        name: text.strip() for name in _LIMITS if (text := visit.form.get(name, "")).strip() != displayed_values[name]
-    }
-    if not edits:
-        raise InvalidInput("no changes to save", hint="edit a limit first")
-    changes: dict[str, Any] = {"rate": edits["rate"] or None} if "rate" in edits else {}
-    if "concurrency" in edits:
-        text = edits["concurrency"]
-        if text and (not text.isdecimal() or len(text) > 9):
-            raise InvalidInput("max concurrency must be a whole number", param="concurrency")
-        changes["concurrency"] = int(text) if text else None
-    visit.app.limits.set(scope, reason=reason, actor=visit.actor, seen=current_limit, **changes)
-    return visit.redirect(f"/destinations/{destination.destination_id}")
+    """Set the rate and concurrency limits for all workers."""
+    report = save_limit(visit, Gate(GateKind.DESTINATION, requested_destination(visit).destination_id))
+    visit.form = {}
+    return show(visit, report)
 
 
 def _initial_form_values(settings: DestinationSettings) -> dict[str, str]:
@@ -114,7 +80,7 @@ def change(visit: UserContext) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     destination = requested_destination(visit)
     if visit.displayed_values.get("edition") != destination.settings.digest():
-        raise Conflict("someone else changed the settings while you were editing", hint=_CONFLICT_HINT)
+        raise Conflict("someone else changed the settings while you were editing", hint=STALE_FORM_HINT)
     new_settings = _parse_form(destination.settings, visit)
     if new_settings == destination.settings:
         raise InvalidInput("no changes to save", hint="edit a setting first")

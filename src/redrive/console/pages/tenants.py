@@ -1,22 +1,17 @@
 """Actions on a tenant: unblocking it when it is stuck, and pausing it."""
 
-from typing import Any, Final
-
 from starlette.responses import Response
 
 from redrive.console.failure_table import build_row
+from redrive.console.limit_form import save_limit
 from redrive.console.pages.destinations import load_limits
 from redrive.console.request_context import UserContext
-from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.limits import Gate, GateKind
-from redrive.domain.quantities import per_second_by_default
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import InvalidInput
 from redrive.health.failures.records import FailureState
 from redrive.health.failures.survey import MAX_GROUPS
 from redrive.ledger.limits.pauses import limit_scope_of
-
-_MAX_CONCURRENCY: Final = 1_000_000
 
 
 def _limit_scope(visit: UserContext) -> Gate:
@@ -25,7 +20,7 @@ def _limit_scope(visit: UserContext) -> Gate:
     return Gate(GateKind.TENANT, check_label(tenant, "tenant"))
 
 
-def show_unblock(visit: UserContext) -> Response:
+def show_unblock(visit: UserContext, report: str | None = None) -> Response:
     """Explain why a tenant is stuck, and offer the form that ends it."""
     tenant, group, scope = visit.tenant, None, Gate(GateKind.TENANT, visit.tenant or "")
     if tenant is not None:
@@ -41,21 +36,15 @@ def show_unblock(visit: UserContext) -> Response:
         row=group and build_row(visit, group),
         pause=own_pause,
         gate=group and load_limits(visit, scope),
+        report=report,
     )
 
 
 def set_limit(visit: UserContext) -> Response:
     """Change the tenant's rate or concurrency limit. An empty value removes that limit, and keeps the others."""
-    scope, reason = _limit_scope(visit), visit.form.get("reason", "")
-    check_reason(reason)
-    changes: dict[str, Any] = {}
-    if (rate := visit.form.get("rate")) is not None:
-        changes["rate"] = per_second_by_default(rate) or None
-    if (concurrency := visit.form.get("concurrency")) is not None:
-        text = concurrency.strip()
-        changes["concurrency"] = parse_whole_number(text, "concurrency", _MAX_CONCURRENCY) if text else None
-    visit.app.limits.set(scope, reason=reason, actor=visit.actor, **changes)
-    return visit.redirect("/")
+    report = save_limit(visit, _limit_scope(visit))
+    visit.form = {}
+    return show_unblock(visit, report)
 
 
 def pause(visit: UserContext) -> Response:

@@ -1,6 +1,11 @@
 // Keyboard shortcuts, search suggestions and automatic refresh. Every page works without this file.
 (() => {
   "use strict";
+  // This page is the response to a POST, and is never cached. Make its history entry a GET of the form's page, so that
+  // Back and reload neither fail nor submit the form again.
+  const { historyUrl } = document.documentElement.dataset;
+  if (historyUrl !== undefined) history.replaceState(null, "", location.origin + historyUrl);
+
   const TICK_MS = 1000;
   const EVERY_MS = 5000;
   let leaving = false;
