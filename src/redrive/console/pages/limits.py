@@ -123,7 +123,7 @@ def _render(visit: UserContext, scope: Gate, report: str | None = None) -> Respo
         view=view,
         fields=_form_values(scope, limit),
         etag=limit.etag,
-        report=report,
+        action_report=report,
         here=visit.current_path if visit.stands is None else f"/limits?{urlencode(query)}",
         unknown=_unknown_names(visit, scope),
     )

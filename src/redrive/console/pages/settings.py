@@ -46,7 +46,7 @@ def show(visit: UserContext, report: str | None = None) -> Response:
         whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
         rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
         limits={name: limit_fields(own_limit)[name] for name in _LIMITS} | {"limits": own_limit.etag},
-        report=report,
+        action_report=report,
         inherited={name: f"inherits {getattr(scope, name)}" for name in (scope.inherited if scope else ())},
     )
 

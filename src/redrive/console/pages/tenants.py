@@ -36,7 +36,7 @@ def show_unblock(visit: UserContext, report: str | None = None) -> Response:
         row=group and build_row(visit, group),
         pause=own_pause,
         gate=group and load_limits(visit, scope),
-        report=report,
+        action_report=report,
     )
 
 
