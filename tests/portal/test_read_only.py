@@ -80,11 +80,17 @@ def test_holder_cannot_turn_a_read_only_secret_into_a_full_one(shop):
     assert shop.app.tokens.revoke_sessions(tenant="acme").sessions == 1
 
 
-def test_read_only_link_replaces_the_browsers_full_session(shop):
+def test_each_tab_keeps_the_access_of_its_link_until_one_signs_out(shop):
     visitor = Visitor(shop.app, None)
-    for read_only, status in ((False, 200), (True, 403)):
-        visitor.get(shop.acme.portal_link("/", read_only=read_only))
-        assert visitor.get("/endpoints/new").status_code == status
+    tabs = [visitor.get(shop.acme.portal_link("/", read_only=read_only)).url.params for read_only in (False, True)]
+    assert [visitor.get("/endpoints/new", params=tab).status_code for tab in tabs] == [200, 403]
+    assert "Continue in acme (read-only)" in visitor.get("/").text
+    visitor.post(f"/logout?{tabs[1]}", account="")
+    assert [visitor.get("/", params=tab).status_code for tab in tabs] == [403, 403]
+
+
+def test_read_only_link_leaves_the_hosts_login_in_its_account(shop):
+    assert Visitor(shop.app).get(shop.acme.portal_link("/", read_only=True)).status_code == 200
 
 
 @pytest.mark.slow

@@ -29,7 +29,7 @@ FORMS = {
     f"{ENDPOINT}/remove": {},
 }
 """Valid fields for each route, in an order in which all succeed. None means that the route has no form."""
-WITHOUT_TENANT_DATA = {"/assets/{portal_asset}", "/login", "/logout", "/{portal_path:path}"}
+WITHOUT_TENANT_DATA = {"/assets/{portal_asset}", "/login", "/logout", "/notice", "/{portal_path:path}"}
 
 
 @pytest.fixture(params=["sqlite", "postgres"])

@@ -81,8 +81,11 @@ class EndpointDeliveries(TenantService):
         status: str | None = None,
         event_type: str | None = None,
         event_id: str | None = None,
+        since: datetime | timedelta | str | None = None,
+        until: datetime | timedelta | str | None = None,
         after: str | None = None,
         limit: int = 50,
+        scan_limit: int | None = None,
         actor: str = "library",
     ) -> EndpointDeliveryPage:
         """Return a page of an endpoint's deliveries, newest first.
@@ -93,14 +96,25 @@ class EndpointDeliveries(TenantService):
             event_type: Only deliveries of this event type.
             event_id: Only deliveries of the event with this ``evt_`` ID or that was published with this ID, or only the
                 delivery with this ``webhook-id``. Join the parts of a composite ID with ``/``.
+            since: Earliest time of publishing: a timestamp with a time zone, or an age such as ``24h``.
+            until: Exclusive upper bound on the time of publishing.
             after: ``next`` of the previous page.
             limit: Page size, from 1 to 100.
+            scan_limit: Maximum number of the endpoint's deliveries to examine. With it, a page can be short or empty
+                although it has a ``next``. By default, the search continues until the page is full.
             actor: User whose permissions apply.
         """
         integer_in(1, 100)(limit, "limit")
         states = None if status is None else one_of(STATUSES, STATUSES.get)(status, "status")
         if event_type is not None:
             check_event_type(event_type)
+        if scan_limit is not None:
+            integer_in(1, 1_000_000)(scan_limit, "scan_limit")
+        estimated_now = self._ledger.estimate()
+        start = None if since is None else _read_time(since, estimated_now, "since")
+        end = None if until is None else _read_time(until, estimated_now, "until")
+        if start is not None and end is not None and end <= start:
+            raise InvalidInput("since must be earlier than until", param="since")
 
         def query(tx: Tx) -> EndpointDeliveryPage:
             endpoint_id = find_endpoint(tx, self.tenant, endpoint).id
@@ -111,12 +125,20 @@ class EndpointDeliveries(TenantService):
                     "this page no longer exists", param="after", hint="start at the first page"
                 ) from None
             filters = DeliveryFilter(
-                destination=endpoint_id, handler=WEBHOOK, dispositions=states, event_type=event_type
+                destination=endpoint_id,
+                handler=WEBHOOK,
+                dispositions=states,
+                event_type=event_type,
+                since=start,
+                until=end,
             )
             among = None
             if event_id is not None:
                 among = find_candidates(tx, self.tenant, endpoint_id, identity.key_text(event_id).strip())
-            page = search.search_deliveries(tx, filters, before, limit, among=among)
+            if among is None and scan_limit is not None:
+                page = search.search_deliveries_bounded(tx, filters, before, limit, scan_limit, confined=True)
+            else:
+                page = search.search_deliveries(tx, filters, before, limit, among=among)
             return EndpointDeliveryPage(delivery_records(tx, self._ledger.estimate(), page.items), page.next)
 
         return self._read(actor, query)

@@ -40,6 +40,7 @@ _ERRORS: Final[dict[str, str]] = {
     Category.WORKER_LOST: "The response was lost because of a problem on our side",
     Category.SHUTDOWN: "The response was lost because of a problem on our side",
 }
+_EXPIRED: Final = (Category.AGE, Category.DESTINATION_DISABLED)
 _NOT_ERRORS: Final = (None, Category.DESTINATION_DISABLED, Category.THROTTLED)
 
 
@@ -77,6 +78,8 @@ class Endpoint(Record):
     """ID of the oldest failed delivery that stops a sequence of an enabled endpoint."""
     channels: tuple[str, ...] = ()
     """The channels to which the endpoint is restricted. Empty means all events."""
+    etag: str = ""
+    """Version of the endpoint's settings and secrets. Its status is not part of it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +107,8 @@ class EndpointDelivery(Record):
     """Whether the event was published for a time that has not come yet. It cannot be resent until then."""
     event_version: int | None = None
     """Version of the payload's format, if the event has one."""
+    failure: str | None = None
+    """The kind of the last failure: ``rejected``, ``no_response``, ``not_sent`` or ``expired``."""
 
     @classmethod
     def of(
@@ -127,6 +132,7 @@ class EndpointDelivery(Record):
             blocked_by=blocked_by,
             is_delayed=is_delayed,
             event_version=view.event_version,
+            failure=_failure_kind(view.last_category, view.last_status) if has_failed else None,
         )
 
 
@@ -155,6 +161,8 @@ class EndpointAttempt(Record):
     duration_us: int
     used_previous_url: bool = False
     """Whether the endpoint's URL has changed since the request."""
+    failure: str | None = None
+    """The kind of failure: ``rejected``, ``no_response`` or ``not_sent``."""
 
     @classmethod
     def of(cls, number: int, view: AttemptView, url_changed_at: int = 0) -> EndpointAttempt:
@@ -170,7 +178,17 @@ class EndpointAttempt(Record):
             started_at=view.started_at,
             duration_us=view.duration_us,
             used_previous_url=view.started_at < url_changed_at,
+            failure=None if succeeded else _failure_kind(view.category, view.status),
         )
+
+
+def _failure_kind(category: str | None, http_status: int | None) -> str:
+    if category in _EXPIRED:
+        return "expired"
+    if http_status:
+        return "rejected"
+    was_withheld = category not in _ERRORS or category in (Category.POLICY, Category.FORBIDDEN_ADDRESS)
+    return "not_sent" if was_withheld else "no_response"
 
 
 @dataclass(frozen=True, slots=True)

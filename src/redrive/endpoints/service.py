@@ -12,6 +12,7 @@ from redrive.access.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.channels import read_channels
 from redrive.domain.delivery import ReasonCode
+from redrive.domain.etags import ETag, check_etag
 from redrive.domain.limits import GateKind, Rate
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us, long_duration_us
@@ -158,6 +159,7 @@ class Endpoints(EndpointDeliveries):
         headers: Mapping[str, str | None] | None = None,
         description: str | None = None,
         signatures: Sequence[str] | None = None,
+        seen: Endpoint | ETag | None = None,
         actor: str = "library",
     ) -> Endpoint:
         """Change an endpoint, and return it. An omitted argument keeps its value.
@@ -170,6 +172,7 @@ class Endpoints(EndpointDeliveries):
             headers: All custom headers. A value of None keeps that header's stored value.
             description: A note of up to 200 characters.
             signatures: Names of signature formats, instead of the template's. Customers cannot set this.
+            seen: The endpoint as you last read it. If it has changed since, the call raises ``Conflict``.
             actor: Name recorded in the audit log.
 
         Raises:
@@ -212,15 +215,23 @@ class Endpoints(EndpointDeliveries):
                 own_signatures=current.own_signatures or bool(own_signatures),
             )
 
-        updated = self._edit(endpoint, actor, edit)
+        updated = self._edit(endpoint, seen, actor, edit)
         if event_types is not None and updated.settings.event_types:
             redelivery.cancel_unsubscribed(self._ledger, updated, actor)
         return self._record(updated)
 
     @_manages_endpoints(post("/endpoints/{endpoint}/disable", "disable_endpoint", idempotent=True))
-    def disable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
-        """Stop sending to an endpoint. Its events wait until it is resumed, or until they reach their maximum age."""
-        return self._set_enabled(endpoint, False, actor, self._change)
+    def disable(
+        self, endpoint: str | Endpoint, *, seen: Endpoint | ETag | None = None, actor: str = "library"
+    ) -> Endpoint:
+        """Stop sending to an endpoint. Its events wait until it is resumed, or until they reach their maximum age.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            seen: The endpoint as you last read it. If it has changed since, the call raises ``Conflict``.
+            actor: Name recorded in the audit log.
+        """
+        return self._set_enabled(endpoint, False, actor, self._change, seen)
 
     @_manages_endpoints(post("/endpoints/{endpoint}/enable", "enable_endpoint", idempotent=True))
     def enable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
@@ -265,11 +276,18 @@ class Endpoints(EndpointDeliveries):
         return result
 
     @_manages_endpoints(post("/endpoints/{endpoint}/remove", "remove_endpoint", wrapper="EndpointRemoval.removed"))
-    def remove(self, endpoint: str | Endpoint, *, actor: str = "library") -> None:
-        """Remove an endpoint permanently, delete its secrets and cancel its unfinished deliveries."""
+    def remove(self, endpoint: str | Endpoint, *, seen: Endpoint | ETag | None = None, actor: str = "library") -> None:
+        """Remove an endpoint permanently, delete its secrets and cancel its unfinished deliveries.
+
+        Args:
+            endpoint: The endpoint or its ID.
+            seen: The endpoint as you last read it. If it has changed since, the call raises ``Conflict``.
+            actor: Name recorded in the audit log.
+        """
 
         def write(tx: Tx, now: int) -> str:
             stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            check_etag(seen, stored.etag, "the endpoint")
             removal.mark_removed(tx, now, stored.row, actor, _REMOVED)
             return stored.id
 
@@ -300,6 +318,7 @@ class Endpoints(EndpointDeliveries):
         *,
         secret: str | None = None,
         overlap: timedelta | int | str = "24h",
+        seen: Endpoint | ETag | None = None,
         actor: str = "library",
     ) -> Endpoint:
         """Replace an endpoint's signing secret, and return the endpoint with the new one.
@@ -308,6 +327,8 @@ class Endpoints(EndpointDeliveries):
             endpoint: The endpoint or its ID.
             secret: The new secret. By default, one is generated.
             overlap: Time for which the previous secret also signs, up to ``30d``. Pass 0 if it has leaked.
+                Secrets of earlier rotations also stop signing by then.
+            seen: The endpoint as you last read it. If it has changed since, the call raises ``Conflict``.
             actor: Name recorded in the audit log.
         """
         overlap_us, new_secret = long_duration_us(overlap, "overlap"), generate_secret() if secret is None else secret
@@ -323,7 +344,7 @@ class Endpoints(EndpointDeliveries):
             signing_secrets = (SigningSecret(secrets.add(tx, new_secret)), *usable)
             return current._replace(settings=replace(current.settings, secrets=signing_secrets))
 
-        return self._record(self._edit(endpoint, actor, edit), new_secret)
+        return self._record(self._edit(endpoint, seen, actor, edit), new_secret)
 
     # A view needs the link at once, and one that a rollback leaves behind only expires.
     @operation(
@@ -364,11 +385,12 @@ class Endpoints(EndpointDeliveries):
         secret = Tokens(self._ledger)._create_portal_link(user, self.tenant, lasts_us, read_only=read_only)
         return f"{base}/login?token={secret}"
 
-    def _edit(self, endpoint: str | Endpoint, actor: str, edit: _Edit) -> StoredEndpoint:
+    def _edit(self, endpoint: str | Endpoint, seen: Endpoint | ETag | None, actor: str, edit: _Edit) -> StoredEndpoint:
         """Replace an endpoint with the result of ``edit``, which runs while it is locked."""
 
         def write(tx: Tx, now: int) -> StoredEndpoint:
             current, template = find_endpoint(tx, self.tenant, endpoint, lock=True), self._template(tx)
+            check_etag(seen, current.etag, "the endpoint")
             secrets = self._secrets(tx, current)
             edited = edit(tx, now, current, secrets)
             settings = template._apply(edited.settings, own_signatures=edited.own_signatures)
@@ -383,11 +405,19 @@ class Endpoints(EndpointDeliveries):
 
         return self._change(actor, write)
 
-    def _set_enabled(self, endpoint: str | Endpoint, enabled: bool, actor: str, transact: _Transact) -> Endpoint:
+    def _set_enabled(
+        self,
+        endpoint: str | Endpoint,
+        enabled: bool,
+        actor: str,
+        transact: _Transact,
+        seen: Endpoint | ETag | None = None,
+    ) -> Endpoint:
         reason = _ENABLED if enabled else DISABLED_MANUALLY
 
         def write(tx: Tx, now: int) -> StoredEndpoint:
             stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            check_etag(seen, stored.etag, "the endpoint")
             if enabled:
                 store.check_may_enable(stored, actor)
             switching.set_enabled(tx, now, stored.row, enabled, actor, reason, ReasonCode.CUSTOMER)

@@ -10,6 +10,7 @@ from redrive.domain import limits
 from redrive.domain.actor import Role, role_of
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
+from redrive.domain.etags import etag_of
 from redrive.domain.event_filter import matches_any
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, is_id, to_text
@@ -75,6 +76,14 @@ class StoredEndpoint(NamedTuple):
         return display_url(self.row.url, has_credentials=self.url_credentials)
 
     @property
+    def etag(self) -> str:
+        """Version of the settings that a customer can change. A new secret or header value has a new reference."""
+        settings = self.settings
+        subscriptions = [sorted(settings.event_types), sorted(settings.channels)]
+        references = [settings.secrets[0].ref, dict(own_headers(settings))]
+        return str(etag_of([self.url, self.description, subscriptions, references, list(settings.signatures)]))
+
+    @property
     def custom_headers(self) -> dict[str, str]:
         """The secret reference of each header that the customer set."""
         return {
@@ -124,6 +133,7 @@ class StoredEndpoint(NamedTuple):
             previous_secret_expires_at=max(expiries, default=None),
             created_at=self.row.created_at,
             secret=secret,
+            etag=self.etag,
             blocked_by=to_text("dlv", self.blocker.delivery_id) if self.blocker else None,
         )
 

@@ -45,8 +45,16 @@ class Customer(NamedTuple):
 
     @property
     def account(self) -> str:
-        """A digest of the tenant. Each URL and form carries it, so that neither can reach another tenant."""
-        return hashlib.sha256(self.tenant.encode()).hexdigest()[:32]
+        """A digest of the tenant. Each URL and form carries it, so that neither can reach another tenant.
+
+        A read-only link has an account of its own, so that its session does not replace one with full access.
+        """
+        suffix = "\0read-only" if self.has_link_session and self.actor.read_only else ""
+        return hashlib.sha256((self.tenant + suffix).encode()).hexdigest()[:32]
+
+    @property
+    def label(self) -> str:
+        return f"{self.tenant} (read-only)" if self.actor.read_only else self.tenant
 
 
 def customer_actor(identity: object, name: str = "customer") -> Actor:
@@ -83,7 +91,7 @@ class PortalAccess:
             if identity is not None:
                 return [Customer(customer_actor(identity))]
         sessions = await run_in_threadpool(self._sessions, request, account)
-        return sorted({customer.tenant: customer for customer in sessions.values()}.values(), key=attrgetter("tenant"))
+        return sorted({customer.account: customer for customer in sessions.values()}.values(), key=attrgetter("label"))
 
     def use_link(self, token: str) -> tuple[str, Customer]:
         """Exchange a link's token for a session secret and its visitor. Raises :class:`Unauthenticated`."""
@@ -99,8 +107,10 @@ class PortalAccess:
             set_cookie(request, response, name, "", 0, self.origin)
 
     def close_sessions(self, request: Request, response: Response, account: str | None) -> None:
-        """End the browser's sessions of one account, or of all accounts if it is None, and delete their cookies."""
-        for name in self._sessions(request, account):
+        """End the browser's sessions in an account's tenant, or all of them for None, and delete their cookies."""
+        sessions = self._sessions(request, None)
+        tenants = {customer.tenant for customer in sessions.values() if account in (None, customer.account)}
+        for name in [name for name, customer in sessions.items() if customer.tenant in tenants]:
             self._app.tokens._sign_out(request.cookies[name])
             set_cookie(request, response, name, "", 0, self.origin)
 

@@ -5,7 +5,7 @@ from starlette.responses import Response
 from redrive.errors import InvalidInput
 from redrive.portal import pages
 from redrive.portal.context import CustomerContext
-from redrive.portal.forms import EndpointForm, read_overlap, read_since
+from redrive.portal.forms import EndpointForm, read_etag, read_overlap, read_since
 
 
 def create(context: CustomerContext) -> Response:
@@ -16,6 +16,7 @@ def create(context: CustomerContext) -> Response:
         event_types=fields.event_types(),
         channels=fields.channels(),
         description=fields.description,
+        idempotency_key=context.form.get("form_id") or None,  # a double click posts the form twice
         actor=context.actor,
     )
     return context.redirect(f"/endpoints/{endpoint.id}", done="created")
@@ -31,6 +32,7 @@ def update(context: CustomerContext) -> Response:
         event_types=fields.event_types(),
         channels=fields.channels(),
         description=fields.description,
+        seen=read_etag(context.form),
         actor=context.actor,
     )
     return _to_endpoint(context, "updated-failing" if was_failing else "updated")
@@ -38,7 +40,7 @@ def update(context: CustomerContext) -> Response:
 
 def disable(context: CustomerContext) -> Response:
     """Stop sending to an endpoint."""
-    context.endpoints.disable(context.endpoint_id, actor=context.actor)
+    context.endpoints.disable(context.endpoint_id, seen=read_etag(context.form), actor=context.actor)
     return _to_endpoint(context, "disabled")
 
 
@@ -52,18 +54,19 @@ def resume(context: CustomerContext) -> Response:
 
 def remove(context: CustomerContext) -> Response:
     """Remove an endpoint."""
-    context.endpoints.remove(context.endpoint_id, actor=context.actor)
+    context.endpoints.remove(context.endpoint_id, seen=read_etag(context.form), actor=context.actor)
     return context.redirect("/", done="removed")
 
 
 def reveal_secret(context: CustomerContext) -> Response:
-    """Show the endpoint's page with its signing secret. No GET request ever returns a secret."""
+    """Show the endpoint's page with its signing secret. Only the GET that follows its POST does so."""
     return pages.show_endpoint(context, context.endpoints.reveal_secret(context.endpoint_id, actor=context.actor))
 
 
 def rotate_secret(context: CustomerContext) -> Response:
     """Replace an endpoint's signing secret."""
-    context.endpoints.rotate_secret(context.endpoint_id, overlap=read_overlap(context.form), actor=context.actor)
+    overlap, seen = read_overlap(context.form), read_etag(context.form)
+    context.endpoints.rotate_secret(context.endpoint_id, overlap=overlap, seen=seen, actor=context.actor)
     return _to_endpoint(context, "rotated")
 
 
@@ -73,14 +76,15 @@ def save_header(context: CustomerContext) -> Response:
     headers = _other_headers(context, name)
     if not name or not value:
         raise InvalidInput("enter a name and a value", param="headers")
-    context.endpoints.update(context.endpoint_id, headers={**headers, name: value}, actor=context.actor)
+    headers[name] = value
+    context.endpoints.update(context.endpoint_id, headers=headers, seen=read_etag(context.form), actor=context.actor)
     return _to_endpoint(context, "header-saved")
 
 
 def remove_header(context: CustomerContext) -> Response:
     """Remove a custom header."""
     headers = _other_headers(context, context.form.get("name", ""))
-    context.endpoints.update(context.endpoint_id, headers=headers, actor=context.actor)
+    context.endpoints.update(context.endpoint_id, headers=headers, seen=read_etag(context.form), actor=context.actor)
     return _to_endpoint(context, "header-removed")
 
 

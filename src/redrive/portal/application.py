@@ -2,6 +2,7 @@
 
 import logging
 import math
+import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
@@ -20,6 +21,7 @@ from starlette.types import Receive, Scope, Send
 
 from redrive.access.browser import read_form, with_security_headers
 from redrive.access.resolver import is_same_origin
+from redrive.domain.etags import PreconditionFailed
 from redrive.errors import (
     ConfigError,
     Conflict,
@@ -38,6 +40,8 @@ from redrive.portal.access import Customer, PortalAccess, ResolveTenant
 from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
 from redrive.portal.embedding import Embedding, is_framed
+from redrive.portal.forms import without_secrets
+from redrive.portal.handover import Handover, delete_handover, hand_over, read_handover
 from redrive.process.argument_types import constructor_reports_wrong_types
 lazy from redrive.app import Redrive
 
@@ -55,12 +59,14 @@ class View(NamedTuple):
         action: Handles a POST.
         dialog: Name of the form that is open over the page.
         fields: The error parameters that have an input in the form.
+        shows_secret: The action renders a page with a secret, so it runs in the GET that the POST redirects to.
     """
 
     page: _Handler
     action: _Handler | None = None
     dialog: str | None = None
     fields: tuple[str, ...] = ()
+    shows_secret: bool = False
 
 
 # The placeholders have a prefix, because the host's mount path may have placeholders of its own.
@@ -76,7 +82,7 @@ VIEWS: Final[Mapping[str, View]] = {
     f"{_ENDPOINT}/disable": View(pages.show_endpoint, actions.disable, "disable"),
     f"{_ENDPOINT}/resume": View(pages.show_endpoint, actions.resume),
     f"{_ENDPOINT}/remove": View(pages.show_endpoint, actions.remove, "remove"),
-    f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret),
+    f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret, shows_secret=True),
     f"{_ENDPOINT}/rotate": View(pages.show_endpoint, actions.rotate_secret, "rotate", ("overlap",)),
     f"{_ENDPOINT}/headers": View(pages.show_endpoint, actions.save_header, "header", ("headers",)),
     f"{_ENDPOINT}/headers/remove": View(pages.show_endpoint, actions.remove_header),
@@ -141,6 +147,7 @@ class Portal:
         routes = [
             self._route("/assets/{portal_asset}", self._serve_asset, "GET"),
             self._route("/login", self._follow_link, "GET"),
+            self._route("/notice", self._show_notice, "GET"),
             self._route("/logout", self._sign_out, "POST"),
             *(
                 self._route(path, partial(self._serve_view, view), "GET", *(["POST"] if view.action else []))
@@ -192,7 +199,7 @@ class Portal:
         if customer is None:
             message = messages.ACCOUNT_CHANGED if names_account else messages.CHOOSE_ACCOUNT
             return page.message(message, choices=customers, keep_path=not names_account)
-        if not names_account and "text/html" in request.headers.get("accept", ""):
+        if not names_account and page.is_browser:
             # A browser needs the account in its address bar, for reloads and the back button.
             return RedirectResponse(page.current_url(customer.account), 303)
         if view.dialog and not form and customer.actor.read_only:  # the operations refuse a submitted form
@@ -201,7 +208,7 @@ class Portal:
         def run() -> Response:
             context = CustomerContext(page, self._app.endpoints(customer.tenant), view.dialog, form)
             try:
-                return _submit(view, context) if form else view.page(context)
+                return self._serve_post(view, page, context) if form else self._serve_get(view, page, context)
             except Forbidden:
                 if not customer.actor.read_only:
                     raise
@@ -214,6 +221,32 @@ class Portal:
                 return page.message(messages.NOT_FOUND)
 
         return await run_in_threadpool(run)
+
+    def _serve_post(self, view: View, page: PageContext, context: CustomerContext) -> Response:
+        """Run a form's action, and redirect to its result or to the rejected form."""
+        result = None if view.shows_secret else _submit(view, context)
+        if isinstance(result, Response):
+            return result
+        handover = Handover(without_secrets(context.form), result)
+        return hand_over(page, handover, self._access.origin) or _show_handover(view, context, handover)
+
+    def _serve_get(self, view: View, page: PageContext, context: CustomerContext) -> Response:
+        handover = read_handover(page)
+        if handover is None:
+            return view.page(context)
+        response = _show_handover(view, context, handover)
+        delete_handover(page, response, self._access.origin)
+        return response
+
+    async def _show_notice(self, page: PageContext) -> Response:
+        """Show the page in which a POST has ended."""
+        query = page.request.query_params
+        message = messages.NOTICES.get(query.get("name", ""), messages.NOT_FOUND)
+        if message.status >= 500:  # the database may be unreachable
+            reference = query.get("reference", "")
+            return page.message(message, reference if re.fullmatch("[0-9a-f]{12}", reference) else None)
+        customers = await self._access.customers(page.request, page.account)
+        return page.message(message, choices=() if _enter_account(page, customers) else customers)
 
     def _ask_to_sign_in(self, page: PageContext) -> Response:
         login_url = self._brand.login_url
@@ -238,7 +271,7 @@ class Portal:
         has_host_login = bool(signed_in) and not signed_in[0].has_link_session
         if has_host_login and signed_in[0].tenant != customer.tenant:
             return page.message(messages.LINK_FOR_OTHER_ACCOUNT, choices=signed_in)
-        page.enter(customer)
+        page.enter(signed_in[0] if has_host_login else customer)
         response = page.redirect("/")
         if not has_host_login:
             await run_in_threadpool(self._access.open_session, request, response, session, customer.account)
@@ -270,20 +303,32 @@ def _enter_account(page: PageContext, customers: Sequence[Customer]) -> Customer
     return matches[0]
 
 
-def _submit(view: View, context: CustomerContext) -> Response:
-    """Run a form's action. If the customer can correct the error, show the form again with it."""
+def _submit(view: View, context: CustomerContext) -> Response | FormError:
+    """Run a form's action. Return its response, or an error that the customer can correct."""
     assert view.action is not None
     try:
         return view.action(context)
     except ConfigError:
         raise
+    except PreconditionFailed as exc:
+        return FormError(None, messages.STALE_FORM, exc.http_status)
     except (InvalidInput, Conflict, QuotaExceeded) as exc:
-        context.error = FormError(exc.param if exc.param in view.fields else None, messages.explain(exc))
-        response = view.page(context)
-        response.status_code = exc.http_status
-        if isinstance(exc, RateLimited) and exc.retry_after_s is not None:
-            response.headers["retry-after"] = str(math.ceil(exc.retry_after_s))
-        return response
+        field = exc.param if exc.param in view.fields else None
+        retry_after_s = exc.retry_after_s if isinstance(exc, RateLimited) else None
+        return FormError(field, messages.explain(exc), exc.http_status, retry_after_s)
+
+
+def _show_handover(view: View, context: CustomerContext, handover: Handover) -> Response:
+    """Render the page that a POST has asked for: a secret, or the rejected form with its error."""
+    result = handover.error or (_submit(view, context) if view.shows_secret else view.page(context))
+    if isinstance(result, Response):
+        return result
+    context.form, context.error = handover.form, result
+    response = view.page(context)
+    response.status_code = result.status
+    if result.retry_after_s is not None:
+        response.headers["retry-after"] = str(math.ceil(result.retry_after_s))
+    return response
 
 
 def _report_fault(page: PageContext, route: str, exc: Exception) -> Response:
@@ -294,4 +339,4 @@ def _report_fault(page: PageContext, route: str, exc: Exception) -> Response:
     else:
         _log.error("request %s (%s): unexpected %s", reference, route, type(exc).__name__, exc_info=exc)
     is_temporary = isinstance(exc, RedriveError) and exc.http_status == 503
-    return page.message(messages.SERVER_FAULT._replace(status=503 if is_temporary else 500), reference)
+    return page.message(messages.UNAVAILABLE if is_temporary else messages.SERVER_FAULT, reference)

@@ -10,6 +10,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from redrive.access.browser import mount_path
+from redrive.domain.etags import PreconditionFailed
 from redrive.portal import formatting, messages
 from redrive.portal.access import ACCOUNT_PARAMETER, Customer
 from redrive.portal.brand import Brand
@@ -35,6 +36,13 @@ class FormError(NamedTuple):
 
     field: str | None
     text: str
+    status: int = 422
+    retry_after_s: float | None = None
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the endpoint was changed after the form was opened."""
+        return self.status == PreconditionFailed.http_status
 
 
 class PageContext:
@@ -51,6 +59,10 @@ class PageContext:
         self.assets_version = assets_version
         self.account = request.query_params.get(ACCOUNT_PARAMETER)
         self.customer: Customer | None = None
+
+    @property
+    def is_browser(self) -> bool:
+        return "text/html" in self.request.headers.get("accept", "")
 
     def enter(self, customer: Customer) -> None:
         """Make a visitor's account the account of this tab."""
@@ -96,7 +108,7 @@ class PageContext:
         choices: Sequence[Customer] = (),
         keep_path: bool = False,
     ) -> Response:
-        """Render a page that needs no database.
+        """Render a page that needs no database. After a POST, redirect a browser to it, so that it can go back there.
 
         Args:
             message: The page's status and text.
@@ -104,8 +116,11 @@ class PageContext:
             choices: Visitors in whose accounts the page offers to continue.
             keep_path: Continue on the requested page instead of the list of endpoints.
         """
+        if self.request.method == "POST" and self.is_browser:
+            name = next(name for name, notice in messages.NOTICES.items() if notice == message)
+            return self.redirect("/notice", name=name, reference=reference)
         account_urls = {
-            choice.tenant: self.current_url(choice.account)
+            choice.label: self.current_url(choice.account)
             if keep_path
             else self.href("/", **{ACCOUNT_PARAMETER: choice.account})
             for choice in choices

@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Final
 
-from redrive.endpoints.records import Endpoint
+from redrive.domain.etags import ETag
+from redrive.endpoints.records import STATUSES, Endpoint
 from redrive.errors import InvalidInput
 from redrive.ledger.times import read_instant
 from redrive.webhooks.endpoint_template import CatalogEntry
@@ -60,13 +61,9 @@ class EndpointForm:
             form.get("events") != "selected",
             checked,
             form.get("patterns", ""),
+            password_hidden="password_hidden" in form,
             channel_text=form.get("channels", ""),
         )
-
-    def without_password(self) -> EndpointForm:
-        """Return a copy that is safe to show again."""
-        url = _CREDENTIALS.sub(r"\1***@", self.url)
-        return replace(self, url=url, password_hidden=url != self.url)
 
     def channels(self) -> list[str]:
         """Return the channels, which are empty for all events."""
@@ -81,18 +78,58 @@ class EndpointForm:
         raise InvalidInput("select at least one event type, or choose all events", param="event_types")
 
 
+def without_secrets(form: Mapping[str, str]) -> dict[str, str]:
+    """Return the fields that are safe to show again, which excludes a header's value and a URL's credentials."""
+    fields = {name: value for name, value in form.items() if name != "value"}
+    typed_url = form.get("url", "").strip()
+    if (url := _CREDENTIALS.sub(r"\1***@", typed_url)) != typed_url:
+        fields |= {"url": url, "password_hidden": "yes"}
+    return fields
+
+
+def read_etag(form: Mapping[str, str]) -> ETag | None:
+    """Return the version of the endpoint that the form's page showed."""
+    return ETag(form["etag"]) if form.get("etag") else None
+
+
+def read_filters(query: Mapping[str, str]) -> dict[str, str]:
+    """Return the filters of a list of deliveries that are set, as the parameters that each of its links keeps."""
+    names = ["event_id", "event_type"]
+    if query.get("status") in STATUSES:
+        names.append("status")
+    if query.get("period") in PERIODS:
+        names.append("period")
+    elif query.get("period") == "custom":
+        names += ["period", "since", "since_offset", "until", "until_offset"]
+    return {name: value for name in names if (value := query.get(name, "").strip())}
+
+
+def read_period(filters: Mapping[str, str]) -> tuple[datetime | str | None, datetime | None]:
+    """Return the start and the exclusive end of the filters' period, which includes the minute typed as its end."""
+    if filters.get("period") in PERIODS:
+        return filters["period"], None
+    since = _read_time(filters, "since") if "since" in filters else None
+    return since, _read_time(filters, "until") + timedelta(minutes=1) if "until" in filters else None
+
+
 def read_since(form: Mapping[str, str]) -> datetime | str:
-    """Return the start of the period to recover. A typed time is in UTC, unless portal.js has sent its offset."""
+    """Return the start of the period to recover."""
     if (period := form.get("period", "")) in PERIODS:
         return period
-    try:
-        zone = timezone(-timedelta(minutes=int(form.get("utc_offset") or 0)))
-        since = read_instant(form.get("since", ""), "since", zone=zone).astimezone(UTC)
-    except InvalidInput, ValueError, OverflowError:
-        raise InvalidInput("enter a complete date and time", param="since") from None
+    since = _read_time(form, "since")
     if since > datetime.now(UTC):
         raise InvalidInput("enter a time in the past", param="since")
-    return max(since, datetime(2000, 1, 1, tzinfo=UTC))
+    return since
+
+
+def _read_time(fields: Mapping[str, str], name: str) -> datetime:
+    """Read a typed time, which is in UTC unless portal.js has sent its offset."""
+    try:
+        zone = timezone(-timedelta(minutes=int(fields.get(f"{name}_offset") or 0)))
+        moment = read_instant(fields.get(name, ""), name, zone=zone).astimezone(UTC)
+    except InvalidInput, ValueError, OverflowError:
+        raise InvalidInput("enter a complete date and time", param=name) from None
+    return min(max(moment, datetime(2000, 1, 1, tzinfo=UTC)), datetime(2200, 1, 1, tzinfo=UTC))
 
 
 def read_overlap(form: Mapping[str, str]) -> str:

@@ -34,12 +34,28 @@ READ_ONLY: Final = ErrorPage(
     403, "You have read-only access", "Nothing was changed. Ask an administrator of your {name} account for access."
 )
 CHOOSE_ACCOUNT: Final = ErrorPage(409, "Choose an account", "Select the account whose webhooks you want to manage.")
-CROSS_SITE: Final = ErrorPage(403, "The request was blocked", "Nothing was changed. Reload the page and try again.")
-BAD_FORM: Final = ErrorPage(400, "The form could not be read", "Nothing was changed. Reload the page and try again.")
+CROSS_SITE: Final = ErrorPage(403, "The request was blocked", "Nothing was changed. Go back and try again.")
+BAD_FORM: Final = ErrorPage(400, "The form could not be read", "Nothing was changed. Go back and try again.")
 FORM_TOO_LARGE: Final = ErrorPage(
     413, "The form is too large", "Nothing was changed. Shorten your input and try again."
 )
 SERVER_FAULT: Final = ErrorPage(500, "Something went wrong", "The problem is on our side. Try again in a few minutes.")
+UNAVAILABLE: Final = SERVER_FAULT._replace(status=503)
+NOTICES: Final = {
+    "not-found": NOT_FOUND,
+    "signed-out": SIGNED_OUT,
+    "account-changed": ACCOUNT_CHANGED,
+    "read-only": READ_ONLY,
+    "cross-site": CROSS_SITE,
+    "bad-form": BAD_FORM,
+    "form-too-large": FORM_TOO_LARGE,
+    "fault": SERVER_FAULT,
+    "unavailable": UNAVAILABLE,
+}
+"""The pages in which a POST can end, by their names in a URL."""
+STALE_FORM: Final = (
+    "Nothing was changed, because the endpoint was edited after you opened this page. Review it, and try again."
+)
 
 _CONFIRMATIONS: Final = {
     "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",

@@ -1,18 +1,41 @@
 """The portal's four pages."""
 
 from base64 import b64encode
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from secrets import token_hex
+from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
 from redrive.domain.event_filter import filter_matches
-from redrive.endpoints.records import STATUSES
+from redrive.endpoints.records import EndpointDelivery
+from redrive.errors import InvalidInput
 from redrive.portal.context import CustomerContext
 from redrive.portal.formatting import MAX_SHOWN_CHARS
-from redrive.portal.forms import OVERLAPS, PERIODS, EndpointForm
+from redrive.portal.forms import OVERLAPS, PERIODS, EndpointForm, read_filters, read_period
 
 PAGE_SIZE: Final = 20
+SCAN_LIMIT: Final = 20_000
+"""Deliveries that one page examines. Event types have no index, so a search for a rare one continues on request."""
+_FILTER_ERRORS: Final = {
+    "event_type": "Enter one whole event type, without spaces or wildcards.",
+    "since": "Enter a complete start time that is before the end time.",
+    "until": "Enter a complete end time.",
+}
+
+
+class DeliveryListing(NamedTuple):
+    """A page of an endpoint's deliveries.
+
+    Attributes:
+        searched_to: Creation time of the oldest delivery that was examined, if the search stopped at its limit.
+        error: The reason why the filters are invalid.
+    """
+
+    items: Sequence[EndpointDelivery] = ()
+    next: str | None = None
+    searched_to: int | None = None
+    error: str | None = None
 
 
 def list_endpoints(context: CustomerContext) -> Response:
@@ -21,7 +44,8 @@ def list_endpoints(context: CustomerContext) -> Response:
         "endpoints.html",
         endpoints=context.endpoints.list(actor=context.actor),
         catalog=context.endpoints.event_types(actor=context.actor) if context.dialog else (),
-        fields=EndpointForm.read(context.form).without_password(),
+        fields=EndpointForm.read(context.form),
+        form_id=token_hex(16),
     )
 
 
@@ -29,10 +53,11 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
     """Show an endpoint's settings and a page of its deliveries. ``secret`` is its revealed signing secret."""
     endpoints, actor, form = context.endpoints, context.actor, context.form
     endpoint = endpoints.get(context.endpoint_id, actor=actor)
-    status = context.query.get("status") if context.query.get("status") in STATUSES else None
     after = context.query.get("after") or None
-    event_id = context.query.get("event_id", "").strip() or None
-    catalog = endpoints.event_types(actor=actor) if context.dialog in ("edit", "example") else ()
+    filters = read_filters(context.query)
+    catalog = endpoints.event_types(actor=actor)
+    # A stale form is shown beside the current settings, so its next submission is based on them.
+    is_stale = context.error is not None and context.error.is_stale
     subscriptions = endpoint.event_types or ("*",)
     return context.render(
         "endpoint.html",
@@ -40,19 +65,41 @@ def show_endpoint(context: CustomerContext, secret: str | None = None) -> Respon
         blockers=endpoints.blockers(endpoint, actor=actor),
         secret=secret,
         library_secret=_library_secret(endpoint.signatures, secret),
-        deliveries=endpoints.deliveries(
-            endpoint, status=status, event_id=event_id, after=after, limit=PAGE_SIZE, actor=actor
-        ),
-        status=status,
-        event_id=event_id,
+        etag=form.get("etag", endpoint.etag) if context.dialog and not is_stale else endpoint.etag,
+        deliveries=_find_deliveries(context, filters, after),
+        filters=filters,
         after=after,
         catalog=catalog,
         subscribed=[entry for entry in catalog if any(filter_matches(text, entry.name) for text in subscriptions)],
-        fields=EndpointForm.read(form).without_password() if form else EndpointForm.of(endpoint, catalog),
+        fields=EndpointForm.read(form) if form else EndpointForm.of(endpoint, catalog),
         typed={name: form[name] for name in ("name", "event_type", "period", "since", "overlap") if name in form},
         periods=PERIODS,
         overlaps=OVERLAPS,
     )
+
+
+def _find_deliveries(context: CustomerContext, filters: Mapping[str, str], after: str | None) -> DeliveryListing:
+    try:
+        since, until = read_period(filters)
+        page = context.endpoints.deliveries(
+            context.endpoint_id,
+            status=filters.get("status"),
+            event_type=filters.get("event_type"),
+            event_id=filters.get("event_id"),
+            since=since,
+            until=until,
+            after=after,
+            limit=PAGE_SIZE,
+            scan_limit=SCAN_LIMIT,
+            actor=context.actor,
+        )
+    except InvalidInput as exc:
+        if exc.param not in _FILTER_ERRORS:
+            raise
+        return DeliveryListing(error=_FILTER_ERRORS[exc.param])
+    if page.next is None or len(page.items) == PAGE_SIZE:
+        return DeliveryListing(page.items, page.next)
+    return DeliveryListing(page.items, page.next, context.endpoints.delivery(page.next, actor=context.actor).created_at)
 
 
 def _library_secret(signatures: Sequence[str], secret: str | None) -> str | None:

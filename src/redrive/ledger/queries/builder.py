@@ -102,10 +102,15 @@ def delivery_statement(
 
 
 def bounded_statement(
-    tx: Tx, filters: DeliveryFilter, before: int | None, limit: int, most: int
+    tx: Tx, filters: DeliveryFilter, before: int | None, limit: int, most: int, *, confined: bool = False
 ) -> tuple[Select | None, int | None]:
-    """Build a search that scans at most ``most`` deliveries. Also return the seq to continue from, if any remain."""
+    """Build a search that scans at most ``most`` deliveries. Also return the seq to continue from, if any remain.
+
+    With ``confined``, the limit also applies to dead letters, and the search ends at a delivery of the destination.
+    """
     plan = _plan_search(tx, filters, before)
+    if confined and plan is not None and plan.start == "dead" and _dead_boundary(tx, plan, most) is not None:
+        plan = _plan_search(tx, filters, before, "destination")
     if plan is None:
         return None, None
     reads_attempts = any(value is not None for value in (filters.status, filters.error, filters.location))

@@ -100,11 +100,12 @@ def search_deliveries(
 
 
 def search_deliveries_bounded(
-    tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int
+    tx: Tx, filters: DeliveryFilter, after: str | int | None, limit: int, most: int, *, confined: bool = False
 ) -> Page[DeliveryView]:
     """Search only the next ``most`` deliveries. ``Page.next`` can be set even if the page is short or empty."""
     prefer_index_scans(tx)
-    statement, low = bounded_statement(tx, filters, parse_delivery_cursor(tx, after), _check_limit(limit), most)
+    before = parse_delivery_cursor(tx, after)
+    statement, low = bounded_statement(tx, filters, before, _check_limit(limit), most, confined=confined)
     rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
     items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     if len(rows) > limit or low is None:

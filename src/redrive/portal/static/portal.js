@@ -41,7 +41,8 @@ document.addEventListener("click", async (event) => {
   const button = event.target.closest("[data-copy]");
   if (!button) return;
   const label = button.querySelector("span");
-  const text = document.getElementById(button.dataset.copy).textContent;
+  const { copy, exact } = button.dataset;
+  const text = exact ? JSON.parse(exact) : document.getElementById(copy).textContent;
   label.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Not copied");
   setTimeout(() => (label.textContent = "Copy"), 2000);
 });
@@ -55,9 +56,19 @@ document.addEventListener("submit", (event) => {
   if (form.dataset.submitted) return event.preventDefault(); // a double click
   form.dataset.submitted = "true";
   setTimeout(() => delete form.dataset.submitted, 3000);
-  const { since, utc_offset: offset } = form.elements;
-  if (since?.value) offset.value = new Date(since.value).getTimezoneOffset();
+  for (const input of form.querySelectorAll("[type=datetime-local]")) {
+    if (input.value) form.elements[`${input.name}_offset`].value = new Date(input.value).getTimezoneOffset();
+  }
 });
+
+// The second half of a double click can land on the next page, where it would follow a link away from the confirmation.
+document.addEventListener("click", (event) => {
+  if (event.detail > 1 && document.querySelector("[role=status]")) event.preventDefault();
+});
+
+// Some browsers keep a page in memory for the back button, despite Cache-Control.
+addEventListener("pagehide", () => document.querySelectorAll(".revealed").forEach((secret) => secret.remove()));
+addEventListener("pageshow", (event) => event.persisted && location.reload());
 
 // A reload should not repeat the confirmation.
 const address = new URL(location);
