@@ -23,13 +23,13 @@ COLOR_SCHEMES: Final[dict[int, Any]] = {1280: "light", 390: "dark"}
 
 
 @contextmanager
-def launch_browser() -> Iterator[Browser]:
+def launch_browser(*flags: str) -> Iterator[Browser]:
     """Launch the system's Chromium."""
     chromium = required("Chromium")
     expect.set_options(timeout=30_000)  # the default of 5 s is too short on a busy machine
     with sync_playwright() as playwright:
         # Containers have no user namespaces for its sandbox, and it visits nothing but the console that is served here.
-        browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox", *flags])
         yield browser
         browser.close()
 
