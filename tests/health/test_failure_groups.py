@@ -264,11 +264,11 @@ def test_tenant_that_fails_in_several_handlers_is_one_group(rig: ConsoleRig) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("error", ["Error", "Exception"])
-def test_plain_errors_of_one_tenant_keep_their_handlers_and_lines(rig: ConsoleRig, error: str) -> None:
+def test_plain_errors_of_one_tenant_keep_their_handlers_and_functions(rig: ConsoleRig, error: str) -> None:
     for handler in HANDLERS:
         work(rig, replace(BUG, error=error, location=f"{handler}.py:1 in run"), 2, handler=handler)
     assert {(group.name, group.filters["location"]) for group in groups(rig)} == {
-        (handler, f"{handler}.py:1 in run") for handler in HANDLERS
+        (handler, f"{handler}.py in run") for handler in HANDLERS
     }
 
 

@@ -13,6 +13,7 @@ from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import MAX_LENGTH, SearchKey, Term, find_key, quote_value, split_terms, suggest_key
 from redrive.domain.identity import is_id
 from redrive.domain.limits import Gate, GateKind
+from redrive.domain.spelling import MIN_SIMILARITY
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.limits import scope_names
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL, PARAMETERS, DeadLetterFilter, DeliveryFilter
@@ -28,6 +29,8 @@ _WORD_PATTERNS: Final = {
     "event_id": re.compile(r"evt_\S+"),  # an ID of the publisher's, such as Stripe's
 }
 """The keys whose values can be recognized in a bare word."""
+_TYPO_SIMILARITY: Final = 0.75
+"""On a page that searches arguments, how similar to a key a name must be to count as a typo. ``order`` is not."""
 Page = Callable[[UserContext], Response]
 
 
@@ -203,12 +206,13 @@ class Search:
             return key
         if term.key[0] in "-!":
             raise term.error("filters cannot be negated", "search for the value that you want instead")
-        suggestion = suggest_key(term.key, self.keys)
+        suggestion = suggest_key(term.key, self.keys, _TYPO_SIMILARITY if self.is_known_text else MIN_SIMILARITY)
         if suggestion is None and self.is_known_text:
             return None
         hints = [f"did you mean {suggestion}:{quote_value(term.value)}?"] if suggestion else []
         if term.key.lower() == "task" and find_key("scope", self.keys):
             hints.append(f"For a Celery or BullMQ task, use scope:{quote_value(term.value)}.")
+        hints += [f"For an argument, type {term.key}={term.value}."] if self.is_known_text else []
         hints += ["To search for this text, put it in quotes"] if self.text_help else []
         raise term.error(f"{term.key} is not a filter on this page", " ".join(hints) or "use one of the filters below")
 

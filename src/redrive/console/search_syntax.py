@@ -169,8 +169,8 @@ def find_key(name: str, keys: Sequence[SearchKey]) -> SearchKey | None:
     return next((key for key in keys if name in (key.name, key.param)), None)
 
 
-def suggest_key(name: str, keys: Sequence[SearchKey]) -> str | None:
+def suggest_key(name: str, keys: Sequence[SearchKey], similarity: float) -> str | None:
     """Return the name of the key that the user probably meant."""
     names = {key.name: key.name for key in keys}
     candidates = {synonym: target for synonym, target in _SYNONYMS.items() if target in names} | names
-    return candidates.get(closest_name(name.lower(), candidates) or "")
+    return candidates.get(closest_name(name.lower(), candidates, similarity) or "")

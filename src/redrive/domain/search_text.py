@@ -57,10 +57,10 @@ class SearchText:
             value = double or single or (bare if prefix else _NUMBER_SIGN.sub("", bare))
             self.words.append(SearchWord(name, value, prefix + value))
 
-    def missing_from(self, key: str) -> list[SearchWord]:
-        """Return the words that are not part of a key."""
+    def missing_from(self, key: str, *, whole_words: bool = False) -> list[SearchWord]:
+        """Return the words that are not part of a key. With ``whole_words``, part of a longer word does not count."""
         key = _fold(key)
-        return [word for word in self.words if word.text not in key]
+        return [word for word in self.words if not _contains(key, word.text, whole_words)]
 
 
 def split_tenant(text: str) -> tuple[str | None, str]:
@@ -72,7 +72,7 @@ def split_tenant(text: str) -> tuple[str | None, str]:
     return None, text
 
 
-def payload_matches(words: list[SearchWord], content_type: str, payload: bytes) -> bool:
+def payload_matches(words: list[SearchWord], content_type: str, payload: bytes, *, whole_words: bool = False) -> bool:
     """Return whether a payload, which may be truncated, has all the words."""
     text = payload.decode("utf-8", "replace")
     if "\\" not in text:  # without escapes, most payloads are ruled out before they are parsed
@@ -83,8 +83,16 @@ def payload_matches(words: list[SearchWord], content_type: str, payload: bytes) 
     members = {(name and _fold(name), _fold(value)) for name, value in _members(content_type, text)}
     values = "\0".join(value for _, value in members)
     return all(
-        word.text in values or (word.name, word.value) in members or (None, word.value) in members for word in words
+        _contains(values, word.text, whole_words) or (word.name, word.value) in members or (None, word.value) in members
+        for word in words
     )
+
+
+def _contains(text: str, word: str, is_whole: bool) -> bool:
+    """Return whether ``text`` has the word. A whole word has no letter or digit next to it."""
+    if is_whole:
+        return re.search(rf"(?<![^\W_]){re.escape(word)}(?![^\W_])", text) is not None
+    return word in text
 
 
 def _members(content_type: str, text: str) -> Iterator[tuple[str | None, str]]:

@@ -235,7 +235,7 @@ def _describe_effect(details: ExplanationInput) -> str:
             f"{generation}.{number}" if generation else str(number) for generation, number in unknown_attempts
         )
         summary = f"attempt{'' if len(unknown_attempts) == 1 else 's'} {numbers} may have taken effect"
-        if details.view.ambiguity == Ambiguity.IDEMPOTENT:
+        if details.view.ambiguity == Ambiguity.IDEMPOTENT and details.view.disposition != "cancelled":
             return f"safe to run again: {AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]}"
         if details.view.ambiguity == Ambiguity.CHECKPOINT:
             return AMBIGUITY_TEXT[Ambiguity.CHECKPOINT]

@@ -6,13 +6,15 @@ durations unchanged. IDs and policy versions are strings, so no integer exceeds 
 a header or a response body.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.failure_cause import ABSENT as ABSENT
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
@@ -164,6 +166,8 @@ class SearchPage(Record):
     """Acceptance time of the oldest delivery that was searched, or None if the search is complete."""
     payloads_searched: bool
     """Whether payloads were searched as well as keys."""
+    partial: tuple[str, ...] = ()
+    """IDs of the matches that have a searched word only inside a longer one, such as ``4711`` in ``47110``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,12 +346,13 @@ class DeadLetterCount(Record):
 
 @dataclass(frozen=True, slots=True)
 class ErrorGroup(Record):
-    """The dead letters of one handler whose last attempt raised the same exception class at the same location."""
+    """The dead letters with one cause, such as an exception class that a function raised at any of its lines."""
 
     handler: str
     error: str | None
     """Name of the exception class, or None if there was none or the handler raised a signal such as ``Permanent``."""
     location: str | None
+    """The location of the newest dead letter, with its line."""
     count: int
     oldest_at: int
     newest_at: int
@@ -357,17 +362,46 @@ class ErrorGroup(Record):
     """The example's redacted exception message, if it was stored."""
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
+    category: str = ""
+    status: int | None = None
+    """The HTTP status of the last response, if there was one."""
+    destination: str | None = None
+    """The destination's ID, for webhooks."""
 
     @property
-    def filters(self) -> dict[str, str]:
+    def cause(self) -> FailureCause:
+        """The cause that the group's dead letters share."""
+        return FailureCause.of(
+            self.handler, self.destination, self.task, self.category, self.status, self.error, self.location
+        )
+
+    @property
+    def filters(self) -> dict[str, str | int]:
         """The ``DeadLetterFilter`` arguments that select this group."""
-        task_filter = {"scope": self.task} if self.task else {}
-        return {
-            "handler": self.handler,
-            **task_filter,
-            "error": self.error or ABSENT,
-            "location": self.location or ABSENT,
-        }
+        return self.cause.filters
+
+
+def merge_by_cause(parts: Iterable[ErrorGroup]) -> list[ErrorGroup]:
+    """Combine groups with the same cause, largest first. ``parts`` must start with the newest."""
+    causes = [(part.cause, part) for part in parts]
+    known_causes = {cause for cause, _ in causes}
+    members: dict[FailureCause, list[ErrorGroup]] = defaultdict(list)
+    for cause, part in causes:
+        # No filter selects the absence of a task or status, so a group without them includes those that have one.
+        wider_cause = cause._replace(task=None, status=None)
+        members[wider_cause if wider_cause in known_causes else cause].append(part)
+    groups = [
+        replace(
+            group[0],
+            task=cause.task,
+            status=cause.status,
+            count=sum(part.count for part in group),
+            oldest_at=min(part.oldest_at for part in group),
+            newest_at=max(part.newest_at for part in group),
+        )
+        for cause, group in members.items()
+    ]
+    return sorted(groups, key=lambda group: -group.count)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.selectors import without_none
 from redrive.health.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 from redrive.operations.context import ManagementApis
 from redrive.operations.filtering import to_filter_fields
@@ -189,7 +190,7 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
 
 
 def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
-    """Group open dead letters by handler, exception class and location, the most frequent first.
+    """Group open dead letters by cause, the most frequent first. A cause includes every line of a function.
 
     Example: redrive dead errors --handler invoice --since 3h
     """
@@ -203,7 +204,7 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
     else:
         _print_error_table(session, error_groups)
         output.note(f"{plural(total, 'dead letter')} in total; see one: redrive show {error_groups[0].example}")
-        output.note("to list, replay or discard one group, pass its --handler, --error and --location")
+        output.note("to select one group, pass its --handler, --error and --location, or --destination and --status")
         hints = (missing_message_hint(item.handler, item.error, item.message) for item in error_groups)
         for hint in dict.fromkeys(filter(None, hints)):
             output.note(hint)
@@ -212,12 +213,15 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
 
 def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> None:
     output, now = session.out, session.now()
+    names = session.operations.destination_names() if any(group.destination for group in groups) else {}
     rows: list[tuple[Any, ...]] = []
     for error_group in groups:
-        details = [error_group.error or "-", error_group.location or "-", error_group.message or "-"]
+        error = error_group.error or result_text(error_group.category, error_group.status, None)
+        details = [error, error_group.cause.function or "-", error_group.message or "-"]
         stacked = Text("\n".join(escape_controls(text) for text in details if text != "-") or "-")
         cells = [stacked] if output.out.is_terminal else details
-        subject = f"{error_group.handler}:{error_group.task}" if error_group.task else error_group.handler
+        part = error_group.task or names.get(error_group.destination or "", error_group.destination)
+        subject = f"{error_group.handler}:{part}" if part else error_group.handler
         rows.append((f"{error_group.count:,}", subject, format_ago(error_group.newest_at, now), *cells))
     extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
     print_filled_columns(session, ("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))

@@ -38,6 +38,7 @@ from redrive.operations.context import ManagementApis
 from redrive.operations.filtering import to_delivery_filter
 
 group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
+_MAX_NAMED_MATCHES = 10
 
 
 def list_(
@@ -65,12 +66,15 @@ def list_(
     filters = to_delivery_filter(cast("ManagementApis", session.backend()), options, session.actor)
     names, active_pauses = operations.destination_names(), load_pauses(session)
     pagination: dict[str, Any] = {"next": None}
+    partial_ids: list[str] = []
 
     def read_page(cursor: str | None, count: int) -> object:
         if search is None:
             return operations.search(filters, after=cursor, limit=count)
         page = operations.find(search, filters, after=cursor, limit=count, actor=session.actor)
+        partial_ids.extend(page.partial)
         pagination.update({name: value for name, value in page.as_dict().items() if name != "items"})
+        pagination["partial"] = partial_ids
         return page
 
     def describe_empty() -> str:
@@ -98,6 +102,10 @@ def _report_coverage(session: CliSession, pagination: Mapping[str, Any]) -> None
     if reached_at := pagination["reached_at"]:
         hint = "" if session.out.is_table else f": pass --after {pagination['next']}, or --all"
         session.out.print_stderr(f"searched back to {reached_at}; older deliveries may also match{hint}")
+    if partial_ids := pagination["partial"]:
+        others = f" and {len(partial_ids) - _MAX_NAMED_MATCHES:,} more" if len(partial_ids) > _MAX_NAMED_MATCHES else ""
+        named = ", ".join(partial_ids[:_MAX_NAMED_MATCHES])
+        session.out.print_stderr(f"matched only inside a longer word or number: {named}{others}")
     if not pagination["payloads_searched"]:
         session.out.print_stderr("only keys were searched; searching payloads requires the operator role")
 

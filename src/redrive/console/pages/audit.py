@@ -31,7 +31,7 @@ SEARCH: Final = Search(
     "Audit log",
     "audit",
     (
-        SearchKey("actor", "the user or token that made the change"),
+        SearchKey("actor", "the user or token that made the change: the whole name, or the part before @"),
         SearchKey("action", "an action such as gate.paused, or a prefix such as gate", examples=tuple(ACTIONS)),
         SearchKey("target", "the ID or name of the destination, replay, tenant or other object"),
         SearchKey("source", "the interface that was used, such as console or cli", examples=SOURCES),

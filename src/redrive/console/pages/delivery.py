@@ -24,6 +24,7 @@ from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import can_access
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.ordering import sequence_receiver
 from redrive.domain.outcome import Category
@@ -34,9 +35,9 @@ from redrive.domain.values import check_reason
 from redrive.health.explanation import Explanation, describe, describe_failure, load, request_count
 from redrive.health.ordering import describe_ordering
 from redrive.health.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
-from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
+from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence
 from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
-from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
+from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 
 _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
@@ -96,7 +97,7 @@ def show(visit: UserContext) -> Response:
     explanation = _explain(visit, view, omits_error=failure is not None)
     log_urls = _log_urls(visit, view, attempts)
     repeats = visit.count_duplicates(view.destination, view.first_queued_at)
-    badges = _badges(view, attempts, entries)
+    badges = _badges(attempts)
     ordering, blocker = visit.app.ledger.read_sync(lambda tx: describe_ordering(tx, view.id))
     if blocker and blocker.delivery and not can_access(visit.actor, view.tenant, blocker.delivery.event_type):
         blocker = None  # a sequence spans event types
@@ -128,7 +129,7 @@ def show(visit: UserContext) -> Response:
         frame_groups=_frame_groups,
         risk=AMBIGUITY_TEXT.get(view.ambiguity or ""),
         requests=request_count(view),
-        absent=ABSENT,
+        cause_filters=_cause_filters(view, attempts[-1]) if attempts else {},
         repeats=repeats,
         items=list(_timeline_items(view, entries, attempts, visit.now)),
         failure=failure,
@@ -190,15 +191,21 @@ def _log_urls(visit: UserContext, view: DeliveryView, attempts: Sequence[Attempt
     return urls
 
 
-def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Badge]:
-    """Return a badge for each attempt that may have taken effect, by attempt ID."""
-    unknown_attempts = set(effect_of(attempts, entries).open)
-    return {
-        attempt.id: AMBIGUITIES[reason if view.ambiguous else Ambiguity.IDEMPOTENT]
-        for attempt in attempts
-        if (attempt.generation, attempt.number) in unknown_attempts
-        and (reason := ambiguity_of([attempt_evidence(attempt)]))
-    }
+def _badges(attempts: Sequence[AttemptView]) -> dict[str, Badge]:
+    """Return a badge for each attempt that may have taken effect, by attempt ID.
+
+    Each attempt is judged alone, so that a later attempt or replay does not change the history.
+    """
+    reasons = {attempt.id: ambiguity_of([attempt_evidence(attempt)]) for attempt in attempts}
+    return {attempt_id: AMBIGUITIES[reason] for attempt_id, reason in reasons.items() if reason}
+
+
+def _cause_filters(view: DeliveryView, last: AttemptView) -> dict[str, str | int]:
+    """Return the filters that select the deliveries that failed with the same cause."""
+    task = None if last.fence else view.scope  # the failure of an imported message has no fencing token
+    category = view.last_category or last.category
+    cause = FailureCause.of(view.handler, view.destination, task, category, last.status, last.error, last.location)
+    return cause.filters
 
 
 def _attempt_series(attempts: Sequence[AttemptView], badges: Mapping[str, Badge]) -> list[list[AttemptView]]:

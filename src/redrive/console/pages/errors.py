@@ -1,4 +1,4 @@
-"""Open dead letters grouped by handler, exception class and location."""
+"""Open dead letters grouped by their cause."""
 
 from typing import Final
 
@@ -13,6 +13,8 @@ from redrive.health.bounded_queries import BoundedQueries
 SEARCH: Final = Search(
     "Dead letters by error", "deliveries", DEAD_LETTER_KEYS, example="handler:mail since:3h", infers_keys=True
 )
+_MAX_GROUPS: Final = 100
+"""Number of groups to list. Each failing endpoint has its own."""
 
 
 @SEARCH.handles
@@ -28,7 +30,8 @@ def list_error_groups(visit: UserContext) -> Response:
         "errors.html",
         "deliveries",
         "Dead letters by error",
-        groups=[(group, query | group.filters) for group in groups],
+        groups=[(group, query | group.filters) for group in groups[:_MAX_GROUPS]],
+        group_count=len(groups),
         total=sum(group.count for group in groups),
         message_hints=dict.fromkeys(filter(None, hints)),
         more=is_truncated,

@@ -16,7 +16,7 @@ from redrive.health.blockers.ranking import BlockerList
 from redrive.health.blockers.records import BlockerCode
 from redrive.health.blockers.wording import Wording, of_tenant, tenant_option
 from redrive.health.explanation import describe_failure
-from redrive.health.failures.records import FailureGroup, at_any_line
+from redrive.health.failures.records import FailureGroup
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
@@ -101,7 +101,7 @@ def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGr
     causes = [(group.cause.filters, group.tenant) for group in groups if group.last_died_at >= since_at]
     return {
         failure.id
-        for failure in map(at_any_line, failures)
+        for failure in failures
         if any(
             failure.filters.items() <= {**cause, "tenant": owner or failure.tenant}.items() for cause, owner in causes
         )
@@ -125,7 +125,7 @@ def _describe_group(
     elif tenant:
         subject += of_tenant(tenant)
     filters = group.cause.filters
-    matching = (failure for failure in map(at_any_line, failures) if failure.filters == filters)
+    matching = (failure for failure in failures if failure.filters == filters)
     commands = (failure.cancel_command or failure.recover_command for failure in matching)
     command = next(commands, None) or f"redrive recover {_options(filters)}{read_options()[group.newest_seq]}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"

@@ -40,7 +40,6 @@ from redrive.health.failures.records import (
     FailureKind,
     FailureReport,
     FailureState,
-    at_any_line,
     cause_of,
 )
 from redrive.health.failures.snapshot import CurrentFailures
@@ -293,7 +292,7 @@ class _Survey:
 
     def _add_failing_jobs(self, group: FailureGroup, failure: str, *, is_expected: bool) -> None:
         """Add a group to the blocker of its cause, which has a group for each line. ``failure`` names the latest."""
-        subject, command = group.subject, at_any_line(group).recover_command
+        subject, command = group.subject, group.recover_command
         is_shared = group.more or group.category == Category.CREDENTIAL_REFUSED
         tenants = [] if is_shared or group.tenant else [entry.tenant for entry in group.top_tenants]
         if (tenant := sole_tenant(tenants)) and command:

@@ -47,11 +47,9 @@ class GroupKey(NamedTuple):
     category: str
     status: int | None = None
     error: str | None = None
-    location: str | None = None
+    function: str | None = None
+    """The location without its line, which a deploy can move without changing the cause."""
     task: str | None = None
-
-    def without_line(self) -> GroupKey:
-        return self._replace(location=self.location and without_line(self.location))
 
 
 class Backlog:
@@ -124,9 +122,6 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
     members: dict[GroupKey, list[FailureCount]] = defaultdict(list)
     for count in counts:
         members[_key_of(count)].append(count)
-    lines = Counter(key.without_line() for key in members)  # a deploy can move a line without changing the cause
-    for key in [key for key in members if key != key.without_line() and lines[key.without_line()] > 1]:
-        members[key.without_line()] += members.pop(key)
     for key in [key for key in members if key.status is not None or key.task is not None]:
         if (wider_key := key._replace(status=None, task=None)) in members:  # no filter selects their absence
             members[wider_key] += members.pop(key)
@@ -156,7 +151,8 @@ def _key_of(count: FailureCount) -> GroupKey:
         return GroupKey(FailureKind.DESTINATION, count.destination, count.category, count.status)
     if is_http_job(count.handler) and not is_reported_error(count.handler, count.category):
         return GroupKey(FailureKind.HANDLER, count.handler, count.category, count.status)
-    return GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, count.location, count.task)
+    function = count.location and without_line(count.location)
+    return GroupKey(FailureKind.HANDLER, count.handler, count.category, None, count.error, function, count.task)
 
 
 def _tenant_causes(members: dict[GroupKey, list[FailureCount]]) -> list[tuple[str, str, str | None]]:

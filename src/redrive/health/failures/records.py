@@ -2,10 +2,10 @@
 
 import enum
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
-from redrive.domain.failure_cause import FailureCause, without_line
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import IMPORT_CATEGORIES
 from redrive.health.blockers.stuck_tenants import StuckReason
@@ -88,7 +88,7 @@ class FailureGroup(Record):
     status: int | None = None
     error: str | None = None
     location: str | None = None
-    """The line of the latest failure. ``filters`` select the function's other lines too, if it has failed at any."""
+    """The line of the latest failure. ``filters`` select the function's other lines too."""
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
     event_types: tuple[str, ...] = ()
@@ -172,13 +172,6 @@ class FailureGroup(Record):
         """The command that pauses the group's destination, handler or tenant, or resumes it if it is paused."""
         scope = f"--{self.kind} {shlex.quote(self.gate.name)}"
         return f"redrive resume {scope} --reason fixed" if self.paused else f"redrive pause {scope} --reason failing"
-
-
-def at_any_line(group: FailureGroup) -> FailureGroup:
-    """Return a group with filters and commands that select its whole cause, at any line of the function."""
-    if group.location is None:
-        return group
-    return replace(group, filters=group.filters | {"location": without_line(group.location)})
 
 
 def cause_of(group: FailureGroup) -> FailureCause | None:

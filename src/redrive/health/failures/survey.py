@@ -327,13 +327,13 @@ def _describe(
         return newest.version if newest is not None and is_new else None
 
     def describe(group: Group) -> FailureGroup:
-        (kind, subject, category, status, error, location, task), backlog = group.key, group.backlog
+        (kind, subject, category, status, error, function, task), backlog = group.key, group.backlog
         is_webhook = kind is FailureKind.DESTINATION
         tenants = count_by_tenant(backlog.counts)
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
         example, message = examples.get(group.own.seq, ("", None))
         newest = max(group.own.counts, key=lambda count: count.newest_seq)
-        location = location and max(backlog.counts, key=lambda count: count.last_at).location
+        location = function and max(backlog.counts, key=lambda count: count.last_at).location
         if outlived_timeout(newest):
             message = explain_timeout(newest.handler, find_destination(newest.destination) if tenant is None else None)
         elif is_http_job(newest.handler) and is_wrong_success(newest.category, newest.status):
@@ -419,7 +419,7 @@ def _group_id(*parts: str | int | None) -> str:
 
 
 def _filters(group: Group) -> dict[str, str | int]:
-    kind, subject, category, status, error, location, task = group.key
+    kind, subject, category, status, error, function, task = group.key
     status_filter = {} if status is None else {"status": status}
     if kind is FailureKind.DESTINATION:
         return {"handler": WEBHOOK, "destination": subject, "category": category, **status_filter}
@@ -433,7 +433,7 @@ def _filters(group: Group) -> dict[str, str | int]:
         **task_filter,
         "category": category,
         "error": error or ABSENT,
-        "location": location or ABSENT,
+        "location": function or ABSENT,
     }
 
 

@@ -254,7 +254,7 @@ class AuditFilter:
     """Filters for an audit log search. None matches any value. Times are microseconds UTC.
 
     Attributes:
-        actor: Filter by the user who made the change.
+        actor: Filter by the user who made the change. ``ann`` also matches ``ann@example.com``.
         action: Filter by action, such as ``gate.paused``, or by a prefix such as ``gate``.
         target: Filter by the ID or name of the affected destination, tenant, handler, credential scope or delivery.
         text: Search the actor, target, destination name and reason for this text, ignoring case.

@@ -505,7 +505,10 @@ def audit_statement(
 ) -> Select:
     """Build the audit search query for entries below ``edge``, or above it with ``oldest_first``."""
     entry = audit.c
-    clauses = equality_clauses(entry, filters, ("actor", "source"))
+    clauses = equality_clauses(entry, filters, ("source",))
+    if filters.actor is not None:
+        prefix = f"{filters.actor}@"  # compared without LIKE, which ignores case only on SQLite
+        clauses.append(sa.or_(entry.actor == filters.actor, sa.func.substr(entry.actor, 1, len(prefix)) == prefix))
     if filters.action is not None:
         clauses.append(
             sa.or_(entry.action == filters.action, entry.action.startswith(f"{filters.action}.", autoescape=True))

@@ -40,6 +40,7 @@ def search_text(
     deadline = time.monotonic() + _TIME_LIMIT_S
     prefer_index_scans(tx)
     seqs: list[int] = []
+    partial_ids: list[str] = []
 
     def is_done() -> bool:
         return len(seqs) == limit or time.monotonic() >= deadline
@@ -47,14 +48,16 @@ def search_text(
     def page(stop: ScannedDelivery | None) -> SearchPage:
         items = tuple(search_deliveries(tx, DeliveryFilter(), limit=limit, among=seqs).items) if seqs else ()
         if stop is None:
-            return SearchPage(items, None, None, payloads)
-        return SearchPage(items, to_text("dlv", bytes(stop.raw_id)), stop.accepted_at, payloads)
+            return SearchPage(items, None, None, payloads, tuple(partial_ids))
+        return SearchPage(items, to_text("dlv", bytes(stop.raw_id)), stop.accepted_at, payloads, tuple(partial_ids))
 
     for rows, end in scan_ranges(tx, filters, parse_delivery_cursor(tx, after), _RANGE_ROWS, confined=confined):
         bodies = _read_payloads(tx, [row.seq for row in rows]) if payloads else repeat(_NO_PAYLOAD)
         for row, (content_type, body) in zip(rows, bodies, strict=False):
             if _matches(text, row, content_type, body):
                 seqs.append(row.seq)
+                if not _matches(text, row, content_type, body, whole_words=True):
+                    partial_ids.append(to_text("dlv", bytes(row.raw_id)))
             if is_done() and row is not rows[-1]:
                 return page(row)
         if is_done():
@@ -62,16 +65,18 @@ def search_text(
     return page(None)
 
 
-def _matches(text: SearchText, row: ScannedDelivery, content_type: str, body: bytes) -> bool:
+def _matches(
+    text: SearchText, row: ScannedDelivery, content_type: str, body: bytes, *, whole_words: bool = False
+) -> bool:
     if text.whole_key in (row.key, row.event_key):
         return True
     key = row.event_key or row.key
-    words = text.missing_from(key)
+    words = text.missing_from(key, whole_words=whole_words)
     if len(words) < len(text.words):
         event_id = to_text("evt", bytes(row.raw_event_id)) if row.raw_event_id else None
         if display_key(to_text("dlv", bytes(row.raw_id)), event_id, key) != key:
             words = text.words  # a generated key contains short numbers by chance
-    return not words or (bool(body) and payload_matches(words, content_type, body))
+    return not words or (bool(body) and payload_matches(words, content_type, body, whole_words=whole_words))
 
 
 def _read_payloads(tx: Tx, seqs: Sequence[int]) -> Iterator[tuple[str, bytes]]:

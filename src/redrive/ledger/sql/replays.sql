@@ -390,7 +390,8 @@ ORDER BY i.why, i.at, i.dead_letter LIMIT 1
 -- name: replay_errors
 -- The last exception, within this replay, of each item that failed again. An imported message fails again as a new
 -- delivery, whose failure has fence 0. $1 redrive $2 limit
-SELECT d.handler, a.excerpt, a.location, a.ended_at, d.delivery_id, a.message, CASE WHEN a.fence = 0 THEN d.scope END
+SELECT d.handler, a.excerpt, a.location, a.ended_at, d.delivery_id, a.message, CASE WHEN a.fence = 0 THEN d.scope END,
+       a.category
 FROM (SELECT coalesce((SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = u.seq), u.seq) AS seq, u.seq AS item
       FROM {schema}.redrive_item u WHERE u.redrive = $1::bigint AND u.state = 'failed' LIMIT $2::bigint) i
 CROSS JOIN {schema}.delivery d CROSS JOIN {schema}.attempt a

@@ -13,7 +13,7 @@ from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.domain.units import Microseconds
 from redrive.errors import NotFound
-from redrive.ledger.records import ErrorGroup, Record
+from redrive.ledger.records import ErrorGroup, Record, merge_by_cause
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -313,16 +313,11 @@ def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, ReplayView]:
 
 def group_errors(tx: Tx, replay_number: int, limit: int) -> list[ErrorGroup]:
     """Group up to ``limit`` of a replay's failed items by the exception that they raised, largest group first."""
-    groups: dict[Row, ErrorGroup] = {}
-    for handler, error, location, at, delivery_id, message, task in tx.rows(
-        sql("replay_errors"), (replay_number, limit)
-    ):
-        key = handler, error, location, task
-        earlier = groups.get(key)
-        count, oldest_at = (earlier.count + 1, earlier.oldest_at) if earlier else (1, at)
-        example = to_text("dlv", bytes(delivery_id))
-        groups[key] = ErrorGroup(handler, error, location, count, oldest_at, at, example, message, task)
-    return sorted(groups.values(), key=lambda group: -group.count)
+    rows = tx.rows(sql("replay_errors"), (replay_number, limit))
+    return merge_by_cause(
+        ErrorGroup(handler, error, location, 1, at, at, to_text("dlv", bytes(raw_id)), message, task, category)
+        for handler, error, location, at, raw_id, message, task, category in reversed(rows)
+    )
 
 
 class ProgressUpdate(NamedTuple):

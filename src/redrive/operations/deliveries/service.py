@@ -396,7 +396,7 @@ class Operations:
     def dead_letter_errors(
         self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
     ) -> Sequence[ErrorGroup]:
-        """Group the matching dead letters by handler, exception class and location, the most frequent first."""
+        """Group the matching dead letters by cause, as the current failures are grouped, the most frequent first."""
         return self._ledger.read_sync(
             lambda tx: error_groups(tx, lookup.resolve_filters(tx, actor, filters or DeadLetterFilter()))
         )
