@@ -429,8 +429,6 @@ def test_overview_starts_with_the_open_alerts_and_shows_none_to_restricted_users
     app.dead_letters.acknowledge(Selection(), reason="known")
     survey_after(app, clock, 40, 40)
     assert incidents_on(browser.get("/").text) == [incidents[0]["id"]]
-    clock.advance("2d")  # as if the setting had been removed
-    assert incidents_on(console(app).get("/").text) == []
 
 
 def test_commands_take_the_public_url_from_the_application_or_the_file(tmp_path, monkeypatch):

@@ -1,5 +1,6 @@
 """The current code takes over the jobs, schedules, alert, holds and message tombstone that 1.0.0rc1 left."""
 
+import json
 import runpy
 import time
 from datetime import UTC, datetime
@@ -12,8 +13,8 @@ from tests.support import stored
 from tests.support.raw_sql import execute
 
 from redrive import Redrive
-from redrive.alerts.details import read_open_alerts
 from redrive.domain.identity import from_text
+from redrive.ledger.statements import sql
 from redrive.ledger.tables import message_tombstones, schedules
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
@@ -38,7 +39,8 @@ def test_unfinished_work_of_1_0_0rc1_completes(
         app.init()
         assert evidence.changes(before, app) == []
         check_tombstone(app, shop["MESSAGE"])
-        (alert,) = app.ledger.read_sync(lambda tx: read_open_alerts(tx, clock()))
+        notices = [json.loads(row[1]) for row in app.ledger.read_sync(lambda tx: tx.rows(sql("alert_notices")))]
+        (alert,) = [notice for notice in notices if notice["status"] == "opened" and notice["code"] != "digest"]
         assert not reindex.using(key=9, debounce="5s").enqueue(9).created
         assert not update.using(key="patch-1").enqueue(shop["Patch"](note=None)).created
         for _ in range(3):  # the tenant's second run waits for its first

@@ -246,7 +246,8 @@ def test_refresh_requests_do_not_overlap(chromium: Browser, testbed: ConsoleRig)
         page.clock.run_for(20_000)
         assert page.evaluate("asked.length") == 1
         assert page.evaluate("asked[0].url") == f"{address}/?since=3h"
-        page.evaluate("asked[0].answer({ ok: false })")
+        page.evaluate("asked[0].answer(new Response('', { status: 502 }))")
+        expect(page.locator(".outdated")).to_contain_text("502")
         page.clock.run_for(5_000)
         assert page.evaluate("asked.length") == 2
 
@@ -300,8 +301,7 @@ def test_refresh_neither_resubmits_a_form_nor_hides_its_error(chromium: Browser,
         page.locator("form", has_text="Resume acme").locator("[name=reason]").fill("moved")
         with page.expect_navigation():
             page.get_by_role("button", name="Resume acme").click()
-        for _ in range(2):  # two automatic refreshes
-            with page.expect_response(lambda response: response.request.resource_type == "fetch"):
-                page.clock.run_for(5_000)
+        expect(page.locator(".clock")).to_contain_text("Snapshot", use_inner_text=True)
+        page.clock.run_for(10_000)
         assert posted == [f"{address}/pauses"]
         assert "is not paused" in page.inner_text("main")

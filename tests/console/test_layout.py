@@ -21,17 +21,13 @@ from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNAUTHORISED,
 from tests.support.policies import full_policy
 from tests.support.source_rig import Source
 
-from redrive.alerts.duty import survey_for_alerts
-from redrive.alerts.store import record_survey
 from redrive.app import JobSpec
 from redrive.console.application import PAGES
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
-from redrive.ledger.maintenance.election import set_election_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
@@ -272,10 +268,7 @@ def test_alerts_layout(chromium: Browser, tmp_path: Path) -> None:
     with console_rig(tmp_path / "ledger.db") as rig, serve_console(rig) as address:
         seed(rig)
         rig.app.limits.set(Gate.for_tenant("*"), concurrency=2)
-        for _ in range(3):
-            record_survey(rig.app.ledger, survey_for_alerts)
-            set_election_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
-            rig.desk.pass_time(40 * SECOND)
+        rig.desk.pass_time(120 * SECOND)
         with signed_in_page(chromium, rig, address, "ada", Role.ADMIN, still=True) as page:
             page.goto(address)
             problems = layout_problems(page, "alerts", ".alerts > li")

@@ -245,7 +245,7 @@ def test_recovering_from_the_overview_leaves_out_dead_letters_that_took_effect(t
         testbed.desk.change(late, seq, testbed.desk.now)
     ops = testbed.browser()
     previews = re.findall(r'href="(/recover[^"]*)"', ops.get("/").text)
-    (refused,) = (html.unescape(url) for url in previews if "credential_refused" in url)
+    (refused,) = (html.unescape(url) for url in previews if "credential_refused" in url and "incident=" not in url)
     preview = page_text(ops, refused)
     assert "Dead, to replay 3" in preview
     assert "2 dead Already took effect" in preview
@@ -1476,7 +1476,7 @@ def test_user_text_is_escaped(testbed: ConsoleRig) -> None:
     for page in [replay_page, *(ops.get(path).text for path in paths)]:
         assert html.escape(evil) in page
         assert evil not in page
-        assert len(re.findall("<script", page)) == 1
+        assert len(re.findall("<script", page)) == 2
         assert not re.search(r'(?:src|href|action)="(?:https?:)?//|style=| on\w+=', page)
 
 

@@ -3,7 +3,6 @@
 Neither is stored with the alert, so erasure and retention apply to a message in its attempt only.
 """
 
-import json
 import shlex
 from collections.abc import Mapping
 from itertools import dropwhile
@@ -13,11 +12,9 @@ from urllib.parse import quote, urlencode
 from redrive.alerts.notices import DIGEST, SURGE, AlertNotice, shorten
 from redrive.domain.hints import CONNECTION_OPTIONS, PROGRAM
 from redrive.domain.identity import from_text
-from redrive.domain.units import DAY
 from redrive.health.blockers.records import BlockerCode
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.stats.failures import load_examples
 from redrive.ledger.tx import Tx
 
@@ -101,14 +98,6 @@ def _page_of_subject(code: str, scope: str, name: str, tenant: str | None) -> _P
     if scope in ("handler", "destination"):
         return f"/{scope}s/{name}", {}
     return "/failures", {"tenant": tenant}
-
-
-def read_open_alerts(tx: Tx, now: int) -> list[AlertNotice]:
-    """Return the latest notice of each open alert, newest first. A day after alerts are turned off, none is open."""
-    notices = [json.loads(notice) for _, notice in tx.rows(sql("alert_notices"))]
-    opened = [notice for notice in notices if notice["status"] == "opened" and notice["code"] != DIGEST]
-    is_tracked = opened and any(now - at < DAY for (at,) in tx.rows(sql("maintenance_ran"), (ALERT_SURVEY,)))
-    return sorted(opened, key=lambda notice: notice["at"], reverse=True) if is_tracked else []
 
 
 def find_example(notice: AlertNotice) -> str | None:

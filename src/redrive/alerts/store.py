@@ -129,13 +129,23 @@ def find_surges(
     return surge_conditions(in_own_work, find_endpoint_surges(history) if at_endpoints else [])
 
 
+def find_incidents(tx: Tx, report: HealthReport) -> Incidents:
+    """Return the incidents of a report that deserve an alert, whichever notices have been sent."""
+    owned, endpoints = _read_owned_destinations(tx, report)
+    return find_conditions(report, {}, endpoints, owned)
+
+
+def _read_owned_destinations(tx: Tx, report: HealthReport) -> tuple[set[str], set[str]]:
+    """Return the report's destinations that belong to one tenant, and the customers' endpoints among them."""
+    destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
+    rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
+    return {name for name, _ in rows}, {name for name, is_endpoint in rows if is_endpoint}
+
+
 def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _SurveyResult:
     """Update the tracker from a report, and from the state of the work that its incidents affect."""
     tracker, now = stored.tracker, report.now_at
-    destinations = {blocker.name: None for blocker in report.blockers if blocker.scope == "destination"}
-    rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
-    owned: dict[str, bool] = dict(rows)
-    endpoints = {destination for destination, is_endpoint in owned.items() if is_endpoint}
+    owned, endpoints = _read_owned_destinations(tx, report)
     incidents = find_conditions(report, tracker.conditions, endpoints, owned)
     is_due = tracker.has_unreported_surge or not 0 <= now - stored.searched_at < _SURGE_INTERVAL_US
     if with_surges := is_due and not 0 <= now - stored.failed_at < _SURGE_INTERVAL_US:

@@ -46,7 +46,7 @@ def _render_without_ledger(context: RequestContext, status: int, **extra_variabl
     # In the template, "ledger" marks a page that must not query the ledger, and "framed" adds the navigation.
     variables = {"ledger": True, "framed": isinstance(context, UserContext), "operator": True, **extra_variables}
     if isinstance(context, UserContext):
-        variables |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(context)}
+        variables |= {"nav": "", "title": _TITLE, "pauses": (), "going_out": (), "now": _now(context)}
         variables |= {"actor": context.actor, "guest": context.guest, "operator": context.has_role(Role.OPERATOR)}
     return context.render("error.html", status=status, **variables)
 

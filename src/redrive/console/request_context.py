@@ -1,6 +1,5 @@
 """Request context: parameters, the current user, URL building and template rendering."""
 
-import hashlib
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -17,15 +16,16 @@ from starlette.responses import HTMLResponse, RedirectResponse
 
 from redrive import __version__
 from redrive.access.denials import DenialRecorder
-from redrive.alerts.details import find_page, read_open_alerts
-from redrive.alerts.notices import AlertNotice
+from redrive.alerts.details import find_page
 from redrive.console import formatting
 from redrive.console.background_queries import BackgroundQueries
+from redrive.console.current_alerts import find_alert
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.hints import HintBuilder
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.limits import GateKind, LiteralGate
 from redrive.errors import RedriveError
+from redrive.health.blockers.records import WorkBlocker
 from redrive.health.bounded_queries import BoundedQueries
 from redrive.hints import current_hints
 from redrive.ledger.records import Count, PauseView
@@ -38,6 +38,12 @@ _ALL_MEANS_UNSET: Final = frozenset(
     | {"since", "until", "last", "action", "source"}
 )
 """Parameters for which ``all`` cannot be a real value. A key, tenant or handler can be named ``all``."""
+_LIVE_TEMPLATES: Final = frozenset(
+    {"home.html", "failures.html", "expected.html", "pauses.html", "limits.html", "schedules.html", "queues.html"}
+    | {"batches.html", "batch.html", "handlers.html", "handler.html", "destinations.html", "destination.html"}
+    | {"replays.html", "replay.html", "replay-plan.html", "sweeps.html", "sweep.html", "delivery.html", "workers.html"}
+)
+"""Pages that the browser keeps current. The others, such as previews and search results, are labelled as snapshots."""
 THEME_COOKIE: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN_FIELD_PREFIX: Final = "seen-"
@@ -46,9 +52,9 @@ SEEN_FIELD_PREFIX: Final = "seen-"
 
 @cache
 def assets() -> dict[str, tuple[str, bytes]]:
-    """Load the stylesheet and script with their media types."""
+    """Load the stylesheet and scripts with their media types."""
     folder = files("redrive.console") / "static"
-    media_types = {"console.css": "text/css", "console.js": "text/javascript"}
+    media_types = {"console.css": "text/css", "console.js": "text/javascript", "live.js": "text/javascript"}
     return {name: (media_type, (folder / name).read_bytes()) for name, media_type in media_types.items()}
 
 
@@ -324,23 +330,16 @@ class UserContext(RequestContext):
         """Redirect to a console page with status 303."""
         return RedirectResponse(self.href(path, **query), 303)
 
-    def page(
-        self, template: str, nav: str, title: str, *, told: Collection[str] = (), state: str = "", **facts: Any
-    ) -> HTMLResponse:
+    def page(self, template: str, nav: str, title: str, *, told: Collection[str] = (), **facts: Any) -> HTMLResponse:
         """Render a page with the navigation and status banners.
 
-        ``told`` lists pauses that the page already describes, which get no banner. When ``state`` changes, the browser
-        reloads the whole page instead of updating its live regions.
+        ``told`` lists pauses that the page already describes, which get no banner.
 
         Templates receive these helpers: ``called`` names a destination, ``doubted`` counts deliveries that may already
         have taken effect, and ``repeats_at`` counts the duplicates that a destination reported.
         """
         pauses = [pause for pause in self.pauses if str(pause.number) not in told]
         running_replays = self.app.releases.list_running(actor=self.actor)
-        state_parts = [
-            *(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in pauses),
-            *(replay.id for replay in running_replays),
-        ]
         return self.render(
             template,
             nav=nav,
@@ -357,20 +356,20 @@ class UserContext(RequestContext):
             looks_at=self.tenant,
             pauses=pauses,
             going_out=running_replays,
-            open_alerts=self._open_alerts,
-            linked_incident=self.param("incident"),
+            linked_alert=self._linked_alert(),
             page_of=find_page,
             has_queues=bool(self.app.queues),
-            state=hashlib.sha256(" ".join([state, *state_parts]).encode()).hexdigest()[:16],
+            # Other responses to a POST have rejected input or an audited payload, which an update would remove.
+            is_live=template in _LIVE_TEMPLATES and (self.stands is None or bool(facts.get("action_report"))),
             **facts,
         )
 
-    def _open_alerts(self) -> list[AlertNotice]:
-        """Return the open alerts about the selected tenant. Restricted users get none: a notice can name any tenant."""
-        if not self.actor.is_unrestricted:
-            return []
-        alerts = self.app.ledger.read_sync(lambda tx: read_open_alerts(tx, self.now))
-        return [alert for alert in alerts if self.tenant in (None, *(entry["tenant"] for entry in alert["blockers"]))]
+    def _linked_alert(self) -> WorkBlocker | None:
+        """Return the incident whose link led to this page, if it still exists. It can name any tenant."""
+        incident_id = self.param("incident")
+        if incident_id is None or not self.actor.is_unrestricted:
+            return None
+        return find_alert(self.app.ledger, self.background_queries, incident_id, self.tenant)
 
     def describe_destinations(self, view: ReplayView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from redrive.domain.limits import GateKind
 from redrive.health import destination_health
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
-from redrive.health.blockers.survey import survey_health
+from redrive.health.blockers.survey import MAX_BLOCKERS, survey_health
 from redrive.health.destination_health import ResponseSummary, TimeBucket
 from redrive.health.destination_state import DestinationStatus, classify_status, read_destinations
 from redrive.health.destination_survey import MAX_SAMPLED, DestinationSurvey
@@ -227,7 +227,7 @@ class _Snapshot:
     def brief(self) -> SystemSummary:
         """Build the summary that the overview page shows."""
         dead = search.count_bounded(self.tx, DeadLetterFilter(tenant=self.tenant), _MAX_DEAD).count
-        summary = self._summarize(CurrentFailures(self.tx, self.now, self.tenant), dead)
+        summary = self._summarize(CurrentFailures(self.tx, self.now, self.tenant), dead, MAX_BLOCKERS)
         is_fine = summary.cause is OverallStatus.FINE
         return replace(summary, delivered_at=latest_success_at(self.tx, self.tenant)) if is_fine else summary
 
@@ -242,7 +242,7 @@ class _Snapshot:
         summaries = survey.summarize(listed + others[: max(0, sample_size - len(listed))])
         skipped, all_dead = survey.count_skipped(), DeadLetterFilter(tenant=self.tenant)
         return replace(
-            self._summarize(survey.failures, survey.dead_count),
+            self._summarize(survey.failures, survey.dead_count, _MAX_BLOCKERS),
             standings=tuple(summaries[: len(listed)]),
             unlisted=len(ranked) - len(others) - len(listed),
             unlisted_dead=survey.dead_count - sum(health.total for health in summaries),
@@ -251,8 +251,8 @@ class _Snapshot:
             dead_before=NONE if survey.dead else search.count_bounded(self.tx, all_dead, _MAX_COUNT),
         )
 
-    def _summarize(self, failures: CurrentFailures, dead: int) -> SystemSummary:
-        health = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=failures)
+    def _summarize(self, failures: CurrentFailures, dead: int, max_blockers: int) -> SystemSummary:
+        health = survey_health(self.tx, self.now, tenant=self.tenant, limit=max_blockers, failures=failures)
         workers = fleet.list_workers(self.tx, self.now)
         active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
         global_pause = next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None)

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console.blocker_table import build_rows, without_failure_rows
+from redrive.console.current_alerts import is_tenant_destination, list_alerts, without_duplicates
 from redrive.console.failure_table import build_table, subject_name
 from redrive.console.filters import WINDOWS
 from redrive.console.formatting import (
@@ -26,9 +27,7 @@ from redrive.console.pages.limits import tenant_limits
 from redrive.console.pages.replays import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
-from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.instants import is_age
-from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.health.blockers.dead_work import find_unacknowledged
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
@@ -72,10 +71,12 @@ def show(visit: UserContext) -> Response:
         report.groups,
         key=lambda group: (not _is_failing_job(group), not (group.state.is_active or group.id in unacknowledged)),
     )
-    failures_first = _has_failing_jobs(summary) and any(map(_is_customer_endpoint, others))
+    failures_first = _has_failing_jobs(summary) and any(map(is_tenant_destination, others))
     pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
-    has_attempts = throughput is not None and bool(throughput.succeeded or throughput.failed)
+    # An alert can name any tenant.
+    sees_alerts = visit.actor.is_unrestricted
+    alerts = list_alerts(visit.app.ledger, visit.background_queries, health, visit.tenant) if sees_alerts else []
     # Listing a restricted user's replays can read those of every tenant, which is too slow for this page.
     recent_replays = visit.app.plans.list(actor=visit.actor) if visit.actor.is_unrestricted else ()
     return visit.page(
@@ -83,7 +84,7 @@ def show(visit: UserContext) -> Response:
         "home",
         "Overview",
         told={str(pause.number)} if pause else set(),  # the headline covers this pause, so it gets no banner
-        state=f"{summary.cause is OverallStatus.EMPTY} {leading and leading.id} {has_attempts} {failures_first}",
+        alerts=without_duplicates(alerts, report),
         found=summary,
         leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
         blockers=build_rows(visit, others[:_MAX_BLOCKERS], summary.now_at),
@@ -114,7 +115,7 @@ def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
     problems = summary.health.problems if summary.health and summary.cause is not OverallStatus.EMPTY else []
     problems = [blocker for blocker in problems if blocker.code is not BlockerCode.DEAD_LETTERS]
     if _has_failing_jobs(summary):
-        problems = [blocker for blocker in problems if not _is_customer_endpoint(blocker)]
+        problems = [blocker for blocker in problems if not is_tenant_destination(blocker)]
     return problems[0] if problems and not problems[0].code.is_failure else None
 
 
@@ -125,10 +126,6 @@ def _is_failing_job(group: FailureGroup) -> bool:
 
 def _has_failing_jobs(summary: SystemSummary) -> bool:
     return summary.failures is not None and any(map(_is_failing_job, summary.failures.groups))
-
-
-def _is_customer_endpoint(blocker: WorkBlocker) -> bool:
-    return blocker.scope == "destination" and blocker.tenant not in (None, NO_OWNER, DEFAULT_TENANT)
 
 
 def _is_listed(blocker: WorkBlocker | BlockerTotal) -> bool:
@@ -198,12 +195,7 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
         ready_text = f"The ledger is ready, with {plural(found.workers, 'worker')} running."
         return Headline("todo", "", "No deliveries yet", ready_text)
     if (blocker := _leading_blocker(found)) is not None:
-        (row,) = build_rows(visit, [blocker], now)
-        count = blocker.waiting
-        affected = (
-            f" {count} {_verb_for_count(count.count, 'delivery is', 'deliveries are')} affected." if count.count else ""
-        )
-        return Headline(row.badge.icon, row.badge.tone, row.title, f"{row.summary}.{affected}")
+        return _blocker_headline(visit, blocker, now)
     if found.failures is not None and (found.failures.total or not found.failures.complete):
         return _failures_headline(visit, found.failures, unacknowledged)
     if found.cause is OverallStatus.WAITS:
@@ -214,6 +206,8 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
         return Headline(
             "ok", "off", title, "Due deliveries are being processed. Dead letters are sent only if you replay them."
         )
+    if found.health is not None and found.health.problems:
+        return _blocker_headline(visit, found.health.problems[0], now)
     lead = (
         "Nothing is due."
         if not due.count
@@ -225,7 +219,16 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
             format_relative_time(found.delivered_at, now),
         )
         lead = f"Last delivery accepted {accepted}; last success {delivered}. {lead}"
+    if visit.pauses:
+        return Headline("pause", "warn", f"Running, with {plural(len(visit.pauses), 'active pause')}", lead)
     return Headline("ok", "off", "Everything is running normally", lead)
+
+
+def _blocker_headline(visit: UserContext, blocker: WorkBlocker, now: int) -> Headline:
+    (row,) = build_rows(visit, [blocker], now)
+    count = blocker.waiting
+    affected = f" {count} {_verb_for_count(count.count, 'delivery is', 'deliveries are')} affected."
+    return Headline(row.badge.icon, row.badge.tone, row.title, f"{row.summary}.{affected if count.count else ''}")
 
 
 def _verb_for_count(count: int, singular: str = "is", plural_form: str = "are") -> str:

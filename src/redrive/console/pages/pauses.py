@@ -11,6 +11,7 @@ from redrive.console.search_syntax import SearchKey
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import InvalidInput
 from redrive.ledger.records import PauseView
+from redrive.ledger.tables import tenant_schedules
 from redrive.operations.limits.scopes import scope_options
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
@@ -42,12 +43,21 @@ def list_pauses(visit: UserContext) -> Response:
         "",
         "Pauses",
         told={str(pause.number) for pause in visit.pauses},  # this page lists the pauses, so omit their banners
-        state=" ".join(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in page.rows),
+        paused_schedules=_count_paused_schedules(visit),
         page=page,
         total=len(visit.pauses),
         query=query,
         search_box=SEARCH.box(visit) if len(visit.pauses) > 1 or query else None,
     )
+
+
+def _count_paused_schedules(visit: UserContext) -> int:
+    """Count the paused schedules that the user can see on the Schedules page."""
+    if visit.event_types is not None:
+        return 0
+    declared = visit.app.schedules.list(actor=visit.actor) if visit.actor.is_unrestricted else ()
+    owned = visit.app.ledger.read_sync(lambda tx: tenant_schedules.count_paused(tx, visit.actor.tenants))
+    return owned + sum(view.paused_at is not None for view in declared)
 
 
 def _searchable_text(visit: UserContext, pause: PauseView) -> str:

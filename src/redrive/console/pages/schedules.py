@@ -52,7 +52,6 @@ def list_schedules(visit: UserContext) -> Response:
         declared=[_entry(view, "", blockers, visit.now) for view in declared_page.rows],
         declared_page=declared_page,
         owned=[_entry(view, view.tenant, blockers, visit.now) for view in tenant_page.items],
-        requested=visit.param("requested"),
         dispositions=DISPOSITIONS,
         position=_position(visit),
         search_box=_SEARCH.box(visit, tenant=[view.tenant for view in tenant_page.items]),
@@ -86,9 +85,9 @@ def run(visit: UserContext) -> Response:
     name, reason = visit.form.get("name", ""), visit.param("reason")
     if owner := visit.form.get("owner"):
         visit.app.tenant_schedules.run(name, tenant=owner, reason=reason, actor=visit.actor)
-        return visit.redirect(_PATH, **_position(visit))
-    visit.app.schedules.run(name, reason=reason, actor=visit.actor)
-    return visit.redirect(_PATH, **_position(visit), requested=name)
+    else:
+        visit.app.schedules.run(name, reason=reason, actor=visit.actor)
+    return visit.redirect(_PATH, **_position(visit))
 
 
 def _position(visit: UserContext) -> dict[str, str]:

@@ -1,4 +1,4 @@
-// Keyboard shortcuts, search suggestions and automatic refresh. Every page works without this file.
+// Keyboard shortcuts and search suggestions. Every page works without this file.
 (() => {
   "use strict";
   // This page is the response to a POST, and is never cached. Make its history entry a GET of the form's page, so that
@@ -6,56 +6,15 @@
   const { historyUrl } = document.documentElement.dataset;
   if (historyUrl !== undefined) history.replaceState(null, "", location.origin + historyUrl);
 
-  const TICK_MS = 1000;
-  const EVERY_MS = 5000;
-  let leaving = false;
-  addEventListener("beforeunload", () => { leaving = true; });
-
-  let typed = false; // the user has started to fill in a form
-  document.querySelector("main").addEventListener("input", () => { typed = true; });
-
   // Selecting a row switches a bulk action back from "All matching".
   document.querySelector(".list")?.addEventListener("change", () => {
     document.querySelector("#bulk [value=selected]")?.click();
   });
 
-  const pending = () => document.querySelector("[aria-busy=true]") !== null;
-  const busy = () => typed || document.activeElement !== null && document.activeElement !== document.body;
-
-  const refresh = async () => {
-    const live = document.querySelectorAll("[data-live]");
-    if (document.hidden || live.length === 0) return;
-    // After a rejected POST, location.href is the form's action URL, so use the Refresh link instead.
-    const here = document.querySelector("a[data-key=r]").href;
-    const response = await fetch(here, { headers: { "Redrive-Refresh": "1" } });
-    if (!response.ok && !pending()) return;
-    const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
-    if (fresh.body.dataset.state !== document.body.dataset.state) {
-      // The page state changed. Reload, unless the user is interacting with the page or a form error is displayed.
-      if (!busy() && !leaving && (pending() || !("posted" in document.body.dataset))) location.replace(here);
-      return;
-    }
-    for (const old of live) {
-      if (old.querySelector("details[open]") !== null) continue; // replacing it would collapse it
-      const now = fresh.getElementById(old.id);
-      if (now !== null && now.innerHTML !== old.innerHTML) old.replaceChildren(...now.childNodes);
-    }
-  };
-
-  let fetching = false; // prevents overlapping requests
-  let waited = 0;
-  setInterval(async () => {
-    waited += TICK_MS;
-    if (fetching || waited < (pending() ? TICK_MS : EVERY_MS)) return; // poll faster during a background task
-    [fetching, waited] = [true, 0];
-    await refresh().catch(() => {});
-    fetching = false;
-  }, TICK_MS);
-
   // Turn the search box into a combobox that completes the term before the caret.
   const suggestTerms = (input) => {
-    const keys = [...document.querySelectorAll(".keys > [data-name]")];
     const list = Object.assign(document.createElement("ul"), { id: "suggestions", className: "suggestions", hidden: true });
+    list.dataset.local = ""; // live updates keep it
     list.setAttribute("role", "listbox");
     list.setAttribute("aria-label", "Suggestions");
     input.after(list);
@@ -65,6 +24,7 @@
 
     const currentTerm = () => input.value.slice(0, input.selectionStart).match(/\S*$/)[0];
     const completions = () => {
+      const keys = [...document.querySelectorAll(".keys > [data-name]")];
       const [name, ...rest] = currentTerm().toLowerCase().split(":");
       if (rest.length === 0) {
         return keys.filter((key) => key.dataset.name.startsWith(name)).map((key) => [`${key.dataset.name}:`, key.lastChild.textContent]);
@@ -123,13 +83,14 @@
       }
     });
   };
-  const search = document.getElementById("search");
-  if (search !== null) suggestTerms(search);
+  const setUpSearch = () => document.querySelectorAll("#search:not([role=combobox])").forEach(suggestTerms);
+  setUpSearch();
+  document.addEventListener("redrive:updated", setUpSearch);
 
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches("input, select, textarea")) return;
     const shortcuts = [...document.querySelectorAll("[data-key]")];
-    const wanted = event.key === "/" && search || shortcuts.find((one) => one.dataset.key === event.key);
+    const wanted = event.key === "/" && document.getElementById("search") || shortcuts.find((one) => one.dataset.key === event.key);
     if (wanted === undefined) return;
     event.preventDefault();
     if (wanted.matches("input")) wanted.focus();

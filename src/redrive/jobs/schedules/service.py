@@ -81,6 +81,8 @@ class ScheduleView(Record):
     """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete or cannot start."""
     conflict: str | None = None
     """In a list of schedules, a message if workers have kept declaring different definitions under this name."""
+    run_requested: bool = False
+    """Whether a manually requested run has not started yet."""
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
@@ -511,6 +513,7 @@ def _schedule_view(tx: Tx, state: ScheduleState) -> ScheduleView:
         paused_at=state.paused_at,
         paused_by=state.paused_by,
         paused_why=state.paused_why,
+        run_requested=bool(state.requested),
     )
 
 

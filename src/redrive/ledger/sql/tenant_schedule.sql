@@ -47,6 +47,14 @@ SELECT h.handler, (SELECT s.check_at FROM {schema}.tenant_schedule s
                    WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1)
 FROM handlers h WHERE h.handler IS NOT NULL
 
+-- name: tenant_schedule_paused
+-- Count a tenant's paused schedules. $1 tenant
+SELECT count(*) FROM {schema}.tenant_schedule WHERE tenant = $1::text AND paused_at IS NOT NULL
+
+-- name: tenant_schedule_paused_all
+-- Count the paused schedules of all tenants.
+SELECT count(*) FROM {schema}.tenant_schedule WHERE paused_at IS NOT NULL
+
 -- name: tenant_schedule_due
 -- Lock a handler's due schedules, as TenantScheduleRow. $1 handler $2 now $3 limit
 -- The revision check omits a row that changes during the statement, whose latest run the snapshot would not show.

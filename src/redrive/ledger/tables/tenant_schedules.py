@@ -170,3 +170,10 @@ def set_back(tx: Tx, now: int) -> None:
     """Rewind the schedules after a clock repair. The idempotency keys of earlier runs prevent duplicates."""
     tx.run(sql("tenant_schedules_set_back"), (now, _new_revision()))
     tx.run(sql("tenant_occurrences_set_back"), (now,))
+
+
+def count_paused(tx: Tx, tenants: Iterable[str] | None) -> int:
+    """Count the paused schedules of some tenants, or of all if ``tenants`` is None."""
+    if tenants is None:
+        return int(tx.rows(sql("tenant_schedule_paused_all"))[0][0])
+    return sum(tx.rows(sql("tenant_schedule_paused"), (tenant,))[0][0] for tenant in tenants)
