@@ -204,9 +204,10 @@ def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
     def filled(path: str) -> str:
         return re.sub(r"\{.*?\}", ids.get(path[: path.find("/", 1)], ""), path)
 
-    missing_paths = ("/sweeps/{id}", "/redrives/making/{number}")
+    statuses = dict.fromkeys(("/sweeps/{id}", "/sweeps/{id}/run", "/redrives/making/{number}"), 404)
+    statuses["/sweeps/{id}/restore"] = 403
     for path in PAGES:
-        assert ada.get(filled(path)).status_code == (404 if path in missing_paths else 200), path
+        assert ada.get(filled(path)).status_code == statuses.get(path, 200), path
     for path, action in ACTIONS.items():
         before = audit_count(testbed)
         response = ada.post(filled(path), data={"reason": "x", "rate": "1", "decision": "reject"})

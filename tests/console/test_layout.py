@@ -108,7 +108,14 @@ VIEWS: Final = {
     "help": View("/help"),
     "not-found": View("/nothing", NO_DATA),
 }
-CHECKED_SEPARATELY: Final = {"/sweeps", "/sweeps/{id}", "/queues", "/redrives/making/{number}"}
+CHECKED_SEPARATELY: Final = {
+    "/sweeps",
+    "/sweeps/{id}",
+    "/sweeps/{id}/run",
+    "/sweeps/{id}/restore",
+    "/queues",
+    "/redrives/making/{number}",
+}
 
 
 def seed(rig: ConsoleRig) -> None:

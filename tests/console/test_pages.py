@@ -1240,7 +1240,7 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page, detail_page = page_text(ops, "/sweeps"), page_text(ops, f"/sweeps/{SWEEP}")
     assert f"{SWEEP} partly failed Northgate: 1 row of note" in page
-    assert f"partly failed {SWEEP} 1 of 2 4 1" in page
+    assert f"partly failed {SWEEP} 1 of 2 4 see sweep" in page
     assert "Held Retention extended Failed Remaining Hold version Duration northgate dead 3 2 · · 1 1" in detail_page
     assert re.search(r"kept for 180 d; version \w+", detail_page)
 
@@ -1259,7 +1259,7 @@ def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: py
     with Redrive(shop.url, cleanup=tomllib.loads(POLICY)["cleanup"]) as app:
         ops = TestClient(Console(app), headers=SAME_ORIGIN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
-        assert f"policy disabled {SWEEP} 1 of 1 · · " in page_text(ops, "/sweeps")
+        assert f"policy disabled {SWEEP} 1 of 1 · see sweep " in page_text(ops, "/sweeps")
         page = page_text(ops, f"/sweeps/{SWEEP}")
     assert mentions(page, "Incomplete", "disabled", "1 partition")
     assert "acme disabled 3 · · · · 3" in page

@@ -62,6 +62,8 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/schedules/resume", {"name": "digest", "owner": "acme"}, Role.OPERATOR),
     ("/schedules/run", {"name": "report"}, Role.OPERATOR),
     ("/sweeps/{id}/confirm", {}, Role.ADMIN),
+    ("/sweeps/{id}/restore", {}, Role.ADMIN),
+    ("/sweeps/{id}/run", {}, Role.ADMIN),
     ("/tenants/limits", {"tenant": "acme", "concurrency": "5"}, Role.OPERATOR),
     ("/tenants/pause", {"tenant": "acme"}, Role.OPERATOR),
 )
@@ -148,9 +150,9 @@ def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Rec
                 refused = role < min_role
                 refused |= restriction == "lease events" and ACTIONS[path].act not in EVENT_SCOPED_VIEWS
                 refused |= restriction == "acme" and path.endswith(
-                    ("/secret", "/limits", "/pauses", "/confirm")
+                    ("/secret", "/limits", "/pauses")
                 )  # resources shared by all tenants
-                refused |= restriction == "acme" and path.startswith("/handlers/")
+                refused |= restriction == "acme" and path.startswith(("/handlers/", "/sweeps/"))
                 status = form_rig.post(user, path, filled)
                 if (status == 403) is not refused or status >= 500:
                     mismatches.append(f"{path} {filled}, {role.label} of {restriction}: {status}")

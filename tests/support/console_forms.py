@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, until
 
 from redrive.operations.replays.plans import Plans
 
@@ -56,6 +56,20 @@ def press(client: TestClient, page: str, button: str, **fields: str) -> str:
     response = client.post(action, data=filled | fields, headers=headers)
     assert response.status_code == 200, visible(response.text)
     return response.text
+
+
+def when_ready(client: TestClient, response: Any) -> Any:
+    """Reload a page until its background task has finished, and return the last response."""
+    responses = [response]
+
+    def is_ready() -> bool:
+        if 'aria-busy="true"' not in responses[-1].text:
+            return True
+        responses.append(client.get(responses[-1].url))
+        return False
+
+    until(is_ready)
+    return responses[-1]
 
 
 class BlockedPlans:

@@ -18,6 +18,7 @@ _ROWS_PER_SECOND: Final = 8_000
 """Approximate number of deliveries inspected per second."""
 _MAX_PREVIEWS: Final = 2
 """Maximum number of concurrent previews. Each uses a ledger connection and competes with requests for CPU."""
+_MAX_LENGTHY: Final = 3
 _MAX_CACHED: Final = 200
 _SWITCH_INTERVAL_S: Final = 0.0005
 """GIL switch interval while a task runs.
@@ -89,6 +90,7 @@ class BackgroundQueries:
     def __init__(self) -> None:
         self._previews = DaemonExecutor(_MAX_PREVIEWS, "redrive-console-looks")
         self._writes = DaemonExecutor(1, "redrive-console-decisions")
+        self._lengthy = DaemonExecutor(_MAX_LENGTHY, "redrive-console-sweeps")
         self._lock = threading.Lock()
         self._tasks: dict[Hashable, BackgroundQuery] = {}
         self._running_count = 0
@@ -108,6 +110,7 @@ class BackgroundQueries:
         good_s: float = 0.0,
         beside: bool = True,
         decided: bool = False,
+        lengthy: bool = False,
     ) -> BackgroundQuery:
         """Start a task, or return a running or recently successful one with the same name.
 
@@ -119,6 +122,7 @@ class BackgroundQueries:
             beside: Whether to run in the background. If false, a new task finishes before this method returns.
             decided: Whether the task makes changes. Such tasks have their own serial queue, so previews cannot delay
                 them.
+            lengthy: Whether the task can take hours. Such tasks have their own threads, so they cannot delay a replay.
         """
         with self._lock:
             existing_task = self._tasks.get(names[0])
@@ -128,7 +132,8 @@ class BackgroundQueries:
                 return existing_task
             new_task = BackgroundQuery(about)
             if beside:  # submit before registering, so that a task that fails to start never appears to be running
-                (self._writes if decided else self._previews).submit(self._run, new_task, do)
+                executor = self._lengthy if lengthy else self._writes if decided else self._previews
+                executor.submit(self._run, new_task, do)
             for name in names:
                 self._tasks.pop(name, None)  # move the name to the end of the eviction order
                 self._tasks[name] = new_task

@@ -770,8 +770,15 @@ class Sweeps:
             return
         policy, target = self._find_policy(sweep.partition(":")[0]), self._target_of(sweep)
         with translate_errors(), target.read_transaction(snapshot=True) as db:
-            rows = None if policy is None else target.rows(policy)
-            yield from report.tenant_results(db, policy, rows, sweep, self._delivery_state, after)
+            row, rows = load_sweep(db, sweep), None if policy is None else target.rows(policy)
+            if rows is None or not confirmation.lacks_partitions(row, rows.policy):
+                yield from report.tenant_results(db, policy, rows, sweep, self._delivery_state, after)
+                return
+        for due in count_by_tenant(target, rows, row.cutoff_at, after):
+            remaining = due.eligible - due.held
+            yield TenantView(
+                due.tenant, "unconfirmed", due.eligible, 0, due.held, 0, remaining, None, "", blocked=due.blocked
+            )
 
     @translate_errors()
     def _describe_failure(self, one: SweepView) -> str | None:

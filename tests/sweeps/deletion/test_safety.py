@@ -10,6 +10,7 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.cleanup_rig import AT, DUE, MINIMAL_POLICY, POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, run
+from tests.support.console_forms import form, when_ready
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.exposition import read
 from tests.support.swept_support import HOLDS, Swept
@@ -101,9 +102,9 @@ def test_scheduled_sweep_that_would_delete_too_much_of_a_table_waits_for_confirm
         else:
             client = browser(app)
             assert "75%" in client.get("/sweeps").text
-            assert '/confirm"' in client.get(f"/sweeps/{SWEEP}").text
-            assert client.post(f"/sweeps/{SWEEP}/confirm", data={"reason": ""}).status_code == 422
-            assert client.post(f"/sweeps/{SWEEP}/confirm", data={"reason": "backlog"}).status_code == 200
+            action, fields = form(when_ready(client, client.get(f"/sweeps/{SWEEP}")).text, "Confirm")
+            assert client.post(action, data=fields).status_code == 422
+            assert when_ready(client, client.post(action, data=fields | {"reason": "backlog"})).status_code == 200
         (entry,) = [record.entry for record in app.audit.list().items if record.entry.action == "sweep.confirmed"]
     assert (entry.actor, entry.reason, json.loads(entry.after or "")) == ("ada", "backlog", {"note": 5, "line": 3})
     run_worker()

@@ -219,10 +219,10 @@ def list_(
     rows: list[list[Cell]] = [
         [
             view.id,
-            _state_text(view),
+            _state_text(view) + (f", {view.restored:,} restored" if view.restored else ""),
             f"{view.done:,}/{view.partitions:,}",
             f"{view.deleted:,}",
-            f"{view.held:,}" if view.is_complete else "-",
+            f"{view.held:,}" if view.has_final_counts else "-",
         ]
         for view in sweeps
     ]
@@ -238,7 +238,7 @@ def show(session: CliSession, sweep: str) -> int | None:
         session.out.document(view.as_dict())
         return 0
     kept_text = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
-    if not view.is_complete:
+    if not view.has_final_counts:
         kept_text = f"for the other counts, run: redrive sweep report {view.id}"
     facts: list[tuple[str, Cell]] = [
         ("sweep", view.id),
@@ -283,8 +283,7 @@ def report(
         session.out.note(f"wrote {html}")
         return 0
     results = list(tenants if view.policy == OWN_RETENTION else _of_selected_tenant(session, tenants))
-    # The stored totals cover only finished partitions, so use the current per-tenant counts.
-    view = replace(view, held=sum(result.held for result in results), deleted=sum(result.deleted for result in results))
+    view = view.with_counts(results)
     if not session.out.is_table:
         session.out.document({**view.as_dict(), "tenants": [result.as_dict() for result in results]})
         return 0
@@ -305,7 +304,7 @@ def report(
         columns = [first_header, "STATE", *headers, "PROBLEM"]
         rare_counts = ("NARROWED", "FAILED", "REMAINING", "WAITING", "STUCK")
         print_filled_columns(session, columns, rows, right=headers, omit_if_zero=rare_counts)
-    _print_summary(session, view)
+    _print_summary(session, view, is_counted=True)
     duration_text = "in progress" if view.duration_us is None else f"took {format_span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {duration_text}")
     return 0
@@ -366,14 +365,15 @@ def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, A
     return 0
 
 
-def _print_summary(session: CliSession, view: SweepView) -> None:
+def _print_summary(session: CliSession, view: SweepView, *, is_counted: bool = False) -> None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return
+    held_text = f", {view.held:,} held" if is_counted or view.has_final_counts else ""
     session.out.line(
         f"{view.id}: {_state_text(view)}, "
         f"{view.done:,} of {plural(view.partitions, 'partition')} {_progress_text(view)}; "
-        f"{plural(view.deleted, 'row')} from before {format_utc(view.cutoff_at)} deleted, {view.held:,} held"
+        f"{plural(view.deleted, 'row')} from before {format_utc(view.cutoff_at)} deleted{held_text}"
     )
     for outcome, description in view.describe_remainder().items():
         session.out.line(f"{outcome}: {description}")

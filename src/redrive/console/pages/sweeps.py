@@ -1,11 +1,21 @@
-"""The sweep pages: schedules with their recent runs, and each cleanup sweep's results by tenant."""
+"""The sweep pages: policies, schedules with their recent runs, and each cleanup sweep's results by tenant."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.formatting import Badge, capitalize_first, clock, format_duration, format_relative_time, plural
+from redrive.console.formatting import (
+    Badge,
+    capitalize_first,
+    clock,
+    format_duration,
+    format_relative_time,
+    plural,
+    shell_quote,
+)
+from redrive.console.pages import sweep_tasks
 from redrive.console.pages.home import Headline
 from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
@@ -14,9 +24,12 @@ from redrive.console.search_syntax import SearchKey
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import SWEEP
 from redrive.domain.schedule import CatchUp, Schedule, format_due_time
+from redrive.domain.values import check_reason
 from redrive.errors import InvalidInput, RedriveError
 from redrive.jobs.schedules.service import OccurrenceView, ScheduleView
+from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.reports.report import SweepView, TenantView
+from redrive.sweeps.runs.counting import TenantBacklog
 
 _RECENT_RUNS: Final = 14
 _DEFAULT_RUNS: Final = 30
@@ -53,6 +66,7 @@ _STATE_BADGES: Final = {
     "dead": Badge("dead", "bad", "dead"),
     "running": Badge("run", "run", "running"),
     "waiting": Badge("wait", "", "waiting"),
+    "unconfirmed": Badge("pause", "warn", "not started"),
     "cancelled": Badge("off", "off", "cancelled"),
     "disabled": Badge("off", "warn", "disabled"),
     "blocked": Badge("warn", "warn", "incomplete: rows blocked"),
@@ -83,6 +97,15 @@ class ScheduleRow(NamedTuple):
     """Description of the catch-up policy. None if another application defines the schedule."""
     unfinished: Mapping[int, Badge]
     """The state of each run whose sweep is not complete, by due time."""
+
+
+class PolicyRow(NamedTuple):
+    """A cleanup policy and its latest sweep."""
+
+    policy: RetentionPolicy
+    latest: SweepView | None
+    is_readable: bool
+    """Whether the console can read the policy's sweeps from its database."""
 
 
 class RunSummary(NamedTuple):
@@ -117,7 +140,13 @@ def sweep_badge(one: SweepView) -> Badge:
         return Badge("pause", "warn", "awaiting confirmation")
     if one.problem is not None:
         return Badge("warn", "warn", "incomplete")
+    if one.restored:
+        return Badge("ok", "warn", "restored" if one.restored >= one.deleted else "partly restored")
     return Badge("ok", "off", "complete") if one.ended_at is not None else Badge("run", "run", "running")
+
+
+def _restored_text(sweep: SweepView) -> str | None:
+    return f"{sweep.restored:,} of {plural(sweep.deleted, 'deleted row')} restored" if sweep.restored else None
 
 
 def _disabled_reason(sweep: SweepView) -> str | None:
@@ -128,7 +157,7 @@ def _disabled_reason(sweep: SweepView) -> str | None:
 
 
 def list_sweeps(visit: UserContext) -> Response:
-    """List schedules, their runs and sweeps."""
+    """List policies, schedules, their runs and sweeps."""
     require_permission(visit.actor, Role.VIEWER, "view schedules", None)
     schedules, run_limit = visit.app.schedules, _parse_run_limit(visit)
     sweeps: Sequence[SweepView] = ()
@@ -148,6 +177,7 @@ def list_sweeps(visit: UserContext) -> Response:
         "sweeps",
         "Sweeps",
         headline=_headline(rows, next((run for run in runs if run.sign is SOME_DEAD), None), sweeps),
+        policies=[_policy_row(visit, name, sweeps) for name in visit.app.sweeps.policy_names(actor=visit.actor)],
         lines=rows,
         runs=runs[:run_limit],
         more=min(run_limit * 4, _MAX_RUNS) if len(runs) >= run_limit < _MAX_RUNS else None,
@@ -155,6 +185,15 @@ def list_sweeps(visit: UserContext) -> Response:
         sign=run_badge,
         took=format_sweep_duration,
     )
+
+
+def _policy_row(visit: UserContext, name: str, recent: Sequence[SweepView]) -> PolicyRow:
+    policy = visit.app.sweeps.policy(name)
+    try:
+        sweeps = [sweep for sweep in recent if sweep.policy == name] or visit.app.sweeps.latest(name, 1)
+    except RedriveError:  # the page reports an unreachable database separately
+        return PolicyRow(policy, None, is_readable=False)
+    return PolicyRow(policy, sweeps[0] if sweeps else None, is_readable=True)
 
 
 def _parse_run_limit(visit: UserContext) -> int:
@@ -205,7 +244,7 @@ def _merge_runs(
             SOME_DEAD if failures[sweep.id] else sweep_badge(sweep),
             None,
             sweep,
-            _disabled_reason(sweep) or sweep.problem,
+            "; ".join(filter(None, [_disabled_reason(sweep) or sweep.problem, _restored_text(sweep)])) or None,
         )
         for sweep in sweeps
     ]
@@ -270,10 +309,28 @@ def show(visit: UserContext) -> Response:
     """Render a sweep's page."""
     require_permission(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
-    view = sweeps.show(visit.request.path_params["id"])
-    policy = sweeps._find_policy(view.policy)
+    sweep = visit.request.path_params["id"]
+    path = f"/sweeps/{sweep}"
+    if response := sweep_tasks.follow(
+        visit, path, "Confirming the sweep", lambda _: visit.redirect(path), otherwise=path
+    ):
+        return response
+    try:
+        view = sweeps.show(sweep)
+        measurement = _measure_tenants(visit, view)
+        if measurement is None:
+            return sweep_tasks.render_pending(visit, f"Counting the rows of {sweep}")
+        if isinstance(measurement.result, RedriveError):
+            raise measurement.result
+    except RedriveError as exc:
+        if exc.param == "sweep":
+            raise
+        command = f"redrive sweep report {shell_quote(sweep)}"
+        return sweep_tasks.render_unavailable(visit, f"Cannot show {sweep}", exc, command)
+    view, policy = view.with_counts(measurement.result), sweeps._find_policy(view.policy)
+    unconfirmed = _unconfirmed_rows(view, measurement.result)
     verb = "swept" if policy is None else "deleted" if policy.deletes else "updated"
-    tenants, query = sorted(sweeps.tenants(view.id), key=_problems_first), TENANT_SEARCH.params(visit)
+    tenants, query = sorted(measurement.result, key=_problems_first), TENANT_SEARCH.params(visit)
     totals = {name: sum(getattr(tenant, name) for tenant in tenants) for name in _TOTALS}
     failed_tenant = tenants[0] if tenants and tenants[0].state == "dead" else None
     text = query.get("q", "").casefold()
@@ -284,12 +341,14 @@ def show(visit: UserContext) -> Response:
         "sweep.html",
         "sweeps",
         view.id,
-        state=sweep_badge(view).word,
+        state=f"{sweep_badge(view).word} {view.archive and bool(view.archive.records)} {unconfirmed}",
+        unconfirmed=unconfirmed,
+        counted_at=measurement.at,
         view=view,
         rule=policy,
         receipts=sweeps.receipts(view.id),
-        headline=_sweep_headline(view, failed_tenant, visit.now, verb=verb),
-        page=paginate(visit, f"/sweeps/{view.id}", query, matches),
+        headline=_with_restore(_sweep_headline(view, failed_tenant, visit.now, verb=verb), view),
+        page=paginate(visit, path, query, matches),
         query=query,
         search_box=TENANT_SEARCH.box(visit),
         totals=totals,
@@ -301,11 +360,47 @@ def show(visit: UserContext) -> Response:
     )
 
 
+def _load_tenants(visit: UserContext, sweep: str) -> list[TenantView]:
+    return list(visit.app.sweeps.tenants(sweep, actor=visit.actor))
+
+
+def _counts_key(view: SweepView) -> tuple[object, ...]:
+    """Return the key of a sweep's counts, which changes when the tenants that need no confirmation have finished."""
+    return "tenants", view.id, view.ended_at
+
+
+def _measure_tenants(visit: UserContext, view: SweepView) -> sweep_tasks.Measurement[list[TenantView]] | None:
+    """Load a sweep's results by tenant. Before a confirmation, that counts all its rows, so it may not be ready."""
+    if not view.awaits_confirmation:
+        return sweep_tasks.Measurement(_load_tenants(visit, view.id), visit.now, is_slow=False)
+    return sweep_tasks.measure(visit, _counts_key(view), partial(_load_tenants, visit, view.id), repeat=True)
+
+
+def _unconfirmed_rows(view: SweepView, tenants: Sequence[TenantView]) -> TenantBacklog | None:
+    """Total the rows that a confirmation covers. Return None if the sweep needs none."""
+    if not view.awaits_confirmation:
+        return None
+    names = set(view.unconfirmed_tenants)
+    covered = [tenant for tenant in tenants if not names or tenant.tenant in names]
+    held, remaining = sum(tenant.held for tenant in covered), sum(tenant.remaining for tenant in covered)
+    return TenantBacklog("", held + remaining, held, sum(tenant.blocked for tenant in covered))
+
+
 def confirm(visit: UserContext) -> Response:
-    """Confirm and start a sweep that awaits confirmation."""
-    sweep = visit.request.path_params["id"]
-    visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect(f"/sweeps/{sweep}")
+    """Confirm and start a sweep that awaits confirmation, unless it would delete more rows than its page showed."""
+    require_permission(visit.actor, Role.ADMIN, "confirm sweeps", None)
+    sweep, reason = visit.request.path_params["id"], visit.form.get("reason", "")
+    check_reason(reason)
+    displayed = sweep_tasks.displayed_count(visit)
+
+    def start() -> SweepView:
+        view = visit.app.sweeps.show(sweep)
+        tenants = sweep_tasks.measure_again(visit, _counts_key(view), partial(_load_tenants, visit, sweep))
+        if unconfirmed := _unconfirmed_rows(view, tenants):
+            sweep_tasks.refuse_more_rows(displayed, unconfirmed.removable)
+        return visit.app.sweeps.confirm(sweep, reason=reason, actor=visit.actor)
+
+    return sweep_tasks.start(visit, start, f"/sweeps/{sweep}")
 
 
 def _tenant_badge(view: TenantView) -> Badge:
@@ -320,6 +415,13 @@ def _problems_first(view: TenantView) -> tuple[int, int, str]:
 def _progress_text(view: SweepView) -> str:
     outcome = f"ended ({view.stopped:,} stopped early)" if view.stopped else "done"
     return f"{view.done:,} of {plural(view.partitions, 'partition')} {outcome}"
+
+
+def _with_restore(headline: Headline, view: SweepView) -> Headline:
+    """Put a restore first in a sweep's headline, and keep the record of the deletion below it."""
+    if (restored_text := _restored_text(view)) is None:
+        return headline
+    return Headline(headline.icon, headline.tone, restored_text, f"{headline.title}. {headline.lead}")
 
 
 def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, verb: str) -> Headline:

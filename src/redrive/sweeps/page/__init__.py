@@ -20,6 +20,7 @@ _STATES: Final = {
     "dead": ("bad", "dead", "dead"),
     "running": ("run", "run", "running"),
     "waiting": ("off", "wait", "waiting"),
+    "unconfirmed": ("off", "wait", "awaiting confirmation"),
     "cancelled": ("off", "off", "cancelled"),
     "blocked": ("bad", "wait", "incomplete: rows blocked"),
     "done": ("off", "ok", "complete"),
@@ -64,6 +65,8 @@ def report(
             top_tenants, (urgency, tenant.eligible, -total, tenant)
         )
     icon, headline = _headline(view, total, disabled_count, dead_tenants)
+    if view.restored:
+        headline += f". Restored since: {view.restored:,} of {view.deleted:,} deleted rows"
     hidden_count, is_ledger_purge = total - len(top_tenants), view.policy == OWN_RETENTION
     total_label = "All" if is_ledger_purge else f"All {total:,} tenants" if total != 1 else "1 tenant"
     return Template(_read_asset("report.html")).substitute(

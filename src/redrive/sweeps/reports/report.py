@@ -135,6 +135,22 @@ class SweepView(Record):
         return self.is_complete and not (self.blocked or self.unreadable or self.held_without_hold)
 
     @property
+    def has_final_counts(self) -> bool:
+        """Whether ``held`` covers the whole sweep. If not, :meth:`with_counts` completes it."""
+        is_interrupted = self.cancelled_at is not None or self.awaits_confirmation or self.stopped or self.disabled
+        return self.ended_at is not None and not is_interrupted
+
+    @property
+    def restored(self) -> int:
+        """The ``deleted`` rows that have been restored since."""
+        return 0 if self.archive is None else self.archive.restored
+
+    def with_counts(self, tenants: Sequence[TenantView]) -> SweepView:
+        """Return this view with the tenants' totals, which also cover unfinished partitions."""
+        held, deleted = sum(tenant.held for tenant in tenants), sum(tenant.deleted for tenant in tenants)
+        return replace(self, held=held, deleted=deleted)
+
+    @property
     def open(self) -> int:
         """The number of unfinished partitions."""
         return self.partitions - self.done
@@ -157,8 +173,8 @@ class TenantView(Record):
     tenant: str
     state: str
     """``done``; ``blocked`` if rows of other tables or an invalid period prevented deletions; ``empty``, ``gone``,
-    ``held``, ``narrowed``, ``disabled`` or ``cancelled`` if there was nothing to do; or ``waiting``, ``running`` or
-    ``dead`` if unfinished.
+    ``held``, ``narrowed``, ``disabled`` or ``cancelled`` if there was nothing to do; ``waiting``, ``running`` or
+    ``dead`` if unfinished; or ``unconfirmed`` if the whole sweep awaits confirmation.
     """
     eligible: int
     deleted: int

@@ -33,6 +33,12 @@ def load_unconfirmed_sweep(db: Connection, policy: RetentionPolicy, sweep: str) 
     return row
 
 
+def lacks_partitions(row: Any, policy: RetentionPolicy) -> bool:
+    """Return whether a sweep gets its partitions only when it is confirmed, so that ``policy`` must count its rows."""
+    is_countable = row.policy_version == policy.version and policy.divide is None
+    return awaits_confirmation(row) and not row.partitions and is_countable
+
+
 def confirm_sweep(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
