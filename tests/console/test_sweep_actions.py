@@ -147,9 +147,9 @@ def test_changed_policy_is_not_run_and_its_confirmation_has_no_undo_period(app: 
     with application(shop, UNARCHIVED) as deployed:
         client = console(deployed)
         preview = submit(client, preview, "Start the sweep", 409)
-        assert mentions(
-            visible(submit(client, preview, "Start the sweep")), "Awaiting", "To delete 7", "No undo period"
-        )
+        confirmation = submit(client, preview, "Start the sweep")
+        assert form(confirmation, "Confirm")
+        assert mentions(visible(confirmation), "To delete 7", "No undo period")
 
 
 @pytest.mark.full
