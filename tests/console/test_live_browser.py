@@ -127,6 +127,7 @@ def test_page_that_cannot_update_says_so_and_recovers(page: Page, rig: ConsoleRi
     assert page.input_value("#find") == "order 17"
 
 
+@pytest.mark.full
 def test_input_stays_with_its_row_and_outlives_it(page: Page, rig: ConsoleRig) -> None:
     for tenant in ("acme", "zoe"):
         rig.app.pause(tenant=tenant, as_is=True, reason="moving")
@@ -168,6 +169,7 @@ def test_limits_update_but_their_form_keeps_the_reviewed_version(page: Page, rig
     save_screenshots(page, "limits")
 
 
+@pytest.mark.full
 def test_limits_stay_live_after_saving(page: Page, rig: ConsoleRig) -> None:
     page.goto("/limits?tenant=acme")
     page.fill("[name=concurrency]", "2")
@@ -181,6 +183,7 @@ def test_limits_stay_live_after_saving(page: Page, rig: ConsoleRig) -> None:
     assert page.inner_text("main [role=status]") == report
 
 
+@pytest.mark.full
 def test_replay_finishes_while_a_reason_is_typed(page: Page, rig: ConsoleRig) -> None:
     rig.publish(4)
     rig.work(INVALID)
