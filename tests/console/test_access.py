@@ -99,6 +99,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(testbed: ConsoleRig) 
     testbed.desk.pass_time(12 * HOUR + SECOND)
 
     action, filled = form(home, "Pause replay")
+    filled["reason"] = "wrong receiver"
     expired = ops.post(action, data=filled)
     assert expired.status_code == 401
     assert mentions(visible(expired.text), "not signed in", "halt a replay", "not carried out")

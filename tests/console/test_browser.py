@@ -116,9 +116,10 @@ def test_operator_replays_dead_letters_end_to_end_in_a_browser(
         approver.fill("name", "accounting")
         approver.fill("reason", "checked")
         approver.press("Approve and start")
-        assert " sent, " in approver_page.inner_text("h1")
+        assert " delivered, " in approver_page.inner_text("h1")
 
         ops.press("Replays", "link")
+        ops.fill("reason", "a second look", ".halting")
         ops.press("Pause replay")
         assert "Halted by you" in ops_page.inner_text("h1")
         ops.fill("reason", "it was nothing")
@@ -169,7 +170,7 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, testbed: C
         releases.start(running_plan.id)
         releases._step(running_plan.id)
         page.goto(f"{address}/redrives/{running_plan.id}")
-        assert " sent, " in page.inner_text("h1")
+        assert " delivered, " in page.inner_text("h1")
         problems += page_problems(page, "a redrive that goes out", frame=True)
     assert problems == [], "\n".join(problems)
 

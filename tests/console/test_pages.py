@@ -109,12 +109,12 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     assert "type accounting" in visible(rejected.text)
     assert 'value="checked"' in rejected.text, "what was filled in stays"
     running = press(approver, waiting, "Approve and start", name="accounting", reason="checked", decision="approve")
-    assert "0 sent, 0 failed again" in visible(running)
+    assert "0 delivered, 0 failed again" in visible(running)
 
     testbed.app.releases._step(testbed.app.plans.list()[0].id)
     assert mentions(page_text(ops, "/audit"), "accounting", "running", "1 of 25", "10/s")
     testbed.work({"accounting": INVALID})
-    halted = press(ops, ops.get("/").text, "Pause replay")
+    halted = press(ops, ops.get("/").text, "Pause replay", reason="one failed")
     assert "Halted by you at" in visible(halted)
     assert "24 not sent" in visible(halted)
     assert "Sent per 10 s" in visible(halted)
@@ -553,7 +553,7 @@ def test_error_of_a_background_replay_query_is_shown_until_the_user_retries(
     assert "awaiting approval" in visible(
         wait_for_page(ops, press(ops, error_page, "Request approval to replay 12"))
     ), "with what was filled in"
-    assert "1 awaiting approval" in visible(ops.get("/").text)
+    assert "awaits approval" in visible(ops.get("/").text)
     (plan,) = testbed.app.plans.list()
     fail_next_call(monkeypatch, "diff")
     error_page = wait_for_page(ops, ops.get(link(ops.get(f"/redrives/{plan.id}").text, "Check for changes")).text)
@@ -1427,7 +1427,7 @@ def test_halt_all_replays_button_works_on_the_ledger_unavailable_error_page(
         assert mentions(visible(page.text), "ledger", "not", "within 5 s")
         assert link(page.text, "Sweeps") == "/sweeps", "in its frame"
         assert "Pause all replays" not in page_text(eve, "/deliveries", 503)
-    press(ops, page.text, "Pause all replays")
+    press(ops, page.text, "Pause all replays", reason="wrong receiver")
     assert [(view.state, view.decided_by) for view in testbed.app.plans.list()] == [("halted", "ops")] * 3
     assert link(ops.get("/nothing").text, "Sweeps") == "/sweeps"
 

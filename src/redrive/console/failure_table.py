@@ -28,6 +28,7 @@ _BADGES: Final = {
     FailureState.RETRYING: Badge("retry", "off", "retrying"),
 }
 _UNACKNOWLEDGED_BADGE: Final = Badge("dead", "bad", "unacknowledged")
+_IN_REPLAY_BADGE: Final = Badge("todo", "warn", "in a replay")
 _CHECK_HINTS: Final[Mapping[str, str]] = {
     Category.CREDENTIAL_REFUSED: "’s credentials and signing secret",
     Category.DNS: "’s hostname",
@@ -93,7 +94,7 @@ def build_row(visit: UserContext, group: FailureGroup) -> FailureRow:
     reason = f"{group.cause[:_MAX_REASON]} since {format_minute(group.first_seen_at, visit.now)}"
     return FailureRow(
         group,
-        _BADGES[group.state],
+        _IN_REPLAY_BADGE if group.in_replay and not group.state.is_active else _BADGES[group.state],
         subject_url=visit.href("/" if is_tenant else page, tenant=tenant) if may_open else None,
         recovery_note=_recovery_note(group),
         hint=hint and f"Check the receiver{hint}",
@@ -137,7 +138,7 @@ def build_table(
     folded = [group for group in groups if group.id in transient][:_MAX_ROWS]
     rows, folded_rows = ([build_row(visit, group) for group in part] for part in (listed, folded))
     for index, group in enumerate(listed):
-        if group.id in unacknowledged and group.state is not FailureState.RECOVERED:
+        if group.id in unacknowledged and group.state is not FailureState.RECOVERED and not group.in_replay:
             rows[index] = rows[index]._replace(badge=_UNACKNOWLEDGED_BADGE)
     return FailureTable(report, rows, folded_rows, total - len(rows) - len(folded_rows))
 

@@ -91,7 +91,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "May have taken effect, so held for review",
         "Check with the receiver, then include them",
     ),
-    ExclusionReason.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
+    ExclusionReason.ELSEWHERE: ("Already in another replay", "Follow that replay on the Replays page"),
     ExclusionReason.DESTINATION_DISABLED: ("Destination is disabled", "Resume the destination"),
     ExclusionReason.PAUSED: ("Blocked by a pause", "Resume once the problem is fixed"),
     ExclusionReason.GENERATIONS_SPENT: (

@@ -34,6 +34,8 @@ from redrive.ledger.stats import fleet, load, replays
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.stats.replays import list_stopped
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 lazy from redrive.ledger.queries import search
 
@@ -196,6 +198,11 @@ class Overview:
             )
 
         return self._ledger.read_sync(query)
+
+    def stopped_replays(self) -> list[ReplayView]:
+        """Return every tenant's replays that wait for a person to approve, start or resume them."""
+        now = self._ledger.estimate()
+        return self._ledger.read_sync(lambda tx: list_stopped(tx, now))
 
     def replay_history(self, replay_number: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
         """Return the recent sending history of a replay.

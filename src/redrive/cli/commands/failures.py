@@ -87,6 +87,8 @@ def _print_table(session: CliSession, report: FailureReport) -> None:
     session.out.note(f"for details, run: redrive failures {first.id}{tenant_option}")
     if first.cancel_command:
         session.out.note(f"the destination was removed; to close its dead letters, run: {first.cancel_command}")
+    elif first.in_replay:
+        session.out.note("its dead letters are already in a replay; to find it, run: redrive replay list")
     elif first.dead or first.can_recover:
         is_fixed = first.state is FailureState.RECOVERED
         condition = "the cause seems fixed; to recover" if is_fixed else "after fixing the cause"

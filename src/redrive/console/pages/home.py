@@ -24,8 +24,8 @@ from redrive.console.formatting import (
     plural,
 )
 from redrive.console.pages.limits import tenant_limits
-from redrive.console.pages.replays import count_unapproved
 from redrive.console.request_context import UserContext
+from redrive.console.stopped_replays import list_stopped
 from redrive.console.time_charts import overall_throughput
 from redrive.domain.instants import is_age
 from redrive.domain.outcome import Category
@@ -77,8 +77,6 @@ def show(visit: UserContext) -> Response:
     # An alert can name any tenant.
     sees_alerts = visit.actor.is_unrestricted
     alerts = list_alerts(visit.app.ledger, visit.background_queries, health, visit.tenant) if sees_alerts else []
-    # Listing a restricted user's replays can read those of every tenant, which is too slow for this page.
-    recent_replays = visit.app.plans.list(actor=visit.actor) if visit.actor.is_unrestricted else ()
     return visit.page(
         "home.html",
         "home",
@@ -92,7 +90,7 @@ def show(visit: UserContext) -> Response:
         headline=headline(visit, summary, unacknowledged),
         failures=build_table(visit, report, groups, report.total, unacknowledged),
         failures_first=failures_first,
-        unapproved_count=count_unapproved(recent_replays, visit.now),
+        stopped_replays=list_stopped(visit),
         throughput=throughput,
         since=since,
         period=f"in the {WINDOWS.get(since, f'last {since}')}" if is_age(since) else f"since {since}",
@@ -247,6 +245,9 @@ def _failures_headline(visit: UserContext, report: FailureReport, unacknowledged
     counts = Counter[FailureState]()
     for total in report.totals:
         counts[total.state] += total.groups
+    replayed = [group for group in report.groups if group.in_replay and not group.state.is_active]
+    counts.subtract(group.state for group in replayed)
+    unacknowledged = set(unacknowledged).difference(group.id for group in replayed)
     recovered, inactive, retrying = (
         counts[state] for state in (FailureState.RECOVERED, FailureState.INACTIVE, FailureState.RETRYING)
     )
@@ -274,6 +275,9 @@ def _failures_headline(visit: UserContext, report: FailureReport, unacknowledged
     if recovered:
         title = f"{plural(recovered, 'failure')} {_verb_for_count(recovered)} ready to recover"
         return Headline("wait", "warn", title, "The cause seems fixed, but a backlog remains.")
+    if replayed:
+        title = f"{plural(len(replayed), 'failure')} {_verb_for_count(len(replayed))} waiting for a replay"
+        return Headline("todo", "warn", title, "The dead letters are already in a replay, which has yet to send them.")
     if inactive:
         title = f"{plural(inactive, 'failure')} left dead letters"
         return Headline("warn", "warn", title, "Dead letters are sent again only if you recover them.")

@@ -1,6 +1,7 @@
 """The recovery pages: one preview of a retry and a replay, its confirmation, and the result."""
 
 import secrets
+from collections import Counter
 from collections.abc import Hashable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -14,6 +15,7 @@ from redrive.console.formatting import EXCLUSION_LABELS
 from redrive.console.pages.plan import counts_only, options
 from redrive.console.pages.replays import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
+from redrive.console.stopped_replays import describe_excluding
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import ExclusionReason
@@ -185,6 +187,9 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         checks += preflight_checks(visit, widest.replay, preview.needs_approval)
     needs_consent = visit.param("include") == "in_doubt" or not preview.has_effect
     described = {(block.kind, block.name) for block in preview.blocks}
+    left_out = Counter(replay.left_out) - Counter({ExclusionReason.ELSEWHERE: sum(replay.stopped_replays.values())})
+    listed_count = sum(replay.left_out.values()) + sum(preview.retry.skipped.values())
+    counted = preview.left_out + preview.retry.already_due + preview.retry.skipped.get("awaiting_turn", 0)
     return _render(
         visit,
         "preview",
@@ -193,9 +198,9 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         with_unknown=choices.with_unknown,
         needs_consent=needs_consent,
         fixed_query=_fixed_query(visit, selection, preview.selected_at),
-        left_out=[
-            (count, cause, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in replay.left_out.items()
-        ],
+        left_out=[(count, cause, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in left_out.items()],
+        stopped_replays=describe_excluding(visit, replay.stopped_replays),
+        unaffected_count=listed_count - counted,  # so that the figures add up to the table
         checks=checks,
         replay_notes=replay_notes(
             retryable=replay.retryable,

@@ -263,7 +263,7 @@ def headline(visit: UserContext, view: ReplayView, obstacles: Sequence[Obstacle]
         failure_rate_text = (
             f" Current failure rate: {100 * progress.failed / progress.ended:.1f}%." if progress.ended else ""
         )
-        title = f"{progress.released:,} sent, {progress.failed:,} failed again{eta_text}"
+        title = f"{progress.delivered:,} delivered, {progress.failed:,} failed again{eta_text}"
         return Headline(
             "go",
             "run",
@@ -331,7 +331,7 @@ def halt(visit: UserContext) -> Response:
     """Halt the replay. Also succeeds if it is already halted or finished."""
     view = _get_replay(visit)
     try:
-        visit.app.releases.halt(view.id, reason=_form_reason(visit) or "halted from the console", actor=visit.actor)
+        visit.app.releases.halt(view.id, reason=_form_reason(visit), actor=visit.actor)
     except Conflict:
         if _get_replay(visit).state is ReplayState.RELEASING:
             raise

@@ -38,25 +38,23 @@ class PreflightCheck(NamedTuple):
     text: str
 
 
-def count_unapproved(replays: Iterable[ReplayView], now: int) -> int:
-    """Count the plans that still await approval."""
-    return sum(view.awaits_approval and view.standing(now) is ReplayState.PLANNED for view in replays)
-
-
 def list_replays(visit: UserContext) -> Response:
     """List replays, newest first."""
     replays = visit.app.plans.list(after=visit.param("after"), limit=_PAGE_SIZE, actor=visit.actor)
     running_count = sum(view.standing(visit.now) is ReplayState.RELEASING for view in replays)
-    unapproved_count = count_unapproved(replays, visit.now)
-    parts = [f"{plural(running_count, 'replay')} running"] if running_count else []
+    unapproved_count = sum(status_badge(view, visit.now) is AWAITING_APPROVAL_BADGE for view in replays)
+    halted_count = sum(view.state is ReplayState.HALTED for view in replays)
+    parts = [f"{plural(running_count, 'replay')} running" if running_count else "No replays running"]
     parts += [f"{unapproved_count} awaiting approval"] if unapproved_count else []
+    parts += [f"{halted_count} halted"] if halted_count else []
     return visit.page(
         "replays.html",
         "redrives",
         "Replays",
         state=" ".join(view.state for view in replays),
         found=replays,
-        title_text=", ".join(parts) or "No replays running",
+        title_text=", ".join(parts),
+        just_halted=int(text) if (text := visit.param("halted") or "").isdecimal() and len(text) < 10 else None,
         sign=lambda view: status_badge(view, visit.now),
         portions=progress_segments,
         more=replays[-1].id if len(replays) == _PAGE_SIZE else None,
@@ -189,5 +187,5 @@ def limit_checks(visit: UserContext, tenants: Sequence[str], selected: int) -> I
 
 def halt_all(visit: UserContext) -> Response:
     """Halt every replay that the user is allowed to control."""
-    visit.app.releases.halt_all(reason="halted from the console", actor=visit.actor)
-    return visit.redirect("/redrives")
+    halted = visit.app.releases.halt_all(reason=visit.form.get("reason", ""), actor=visit.actor)
+    return visit.redirect("/redrives", halted=len(halted))

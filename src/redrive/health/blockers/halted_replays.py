@@ -1,4 +1,4 @@
-"""The incidents that a replay has halted itself, or is running and releases nothing.
+"""The blockers for a replay that is halted, or is running and releases nothing.
 
 Resuming skips the deliveries that failed again, and lets the rest of their sequences pass them. The incident's command
 therefore recovers those first. One of them is its example, which keeps its alert open until that delivery is settled.
@@ -14,6 +14,7 @@ from redrive.health.blockers.causes import INCIDENT, LONG_WAIT_US, WARNING, Caus
 from redrive.health.blockers.progress import STALLED_US
 from redrive.health.blockers.records import BlockerCode
 from redrive.health.blockers.wording import Wording
+from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
@@ -39,10 +40,11 @@ class _RepeatedFailure(NamedTuple):
 def find_halted_replays(tx: Tx, now: int, tenant: str | None) -> Iterator[tuple[Cause, Count, str | None]]:
     """Yield a cause for each replay of one tenant or of all, with its unsent deliveries and an example."""
     scope = CauseScope("all") if tenant is None else CauseScope("tenant", tenant, tenant)
-    for replay in replays.list_self_halted(tx, now, tenant):
+    for replay in replays.list_recently_halted(tx, now, tenant):
         failure = _find_repeated_failure(tx, replay)
         describe = partial(_describe, replay, failure, now)
-        cause = Cause(BlockerCode.REPLAY_HALTED, INCIDENT, scope, replay.decided_at or now, describe, detail=replay.id)
+        severity = INCIDENT if replay.decided_by == SYSTEM_ACTOR else WARNING  # like a pause, a halt by hand is known
+        cause = Cause(BlockerCode.REPLAY_HALTED, severity, scope, replay.decided_at or now, describe, detail=replay.id)
         yield cause, Count(replay.progress.remaining), failure.delivery if failure else None
 
 
@@ -85,7 +87,8 @@ def _find_repeated_failure(tx: Tx, replay: ReplayView) -> _RepeatedFailure | Non
 
 def _describe(replay: ReplayView, failure: _RepeatedFailure | None, now: int) -> Wording:
     example = f"; the failures include handler {failure.handler}" if failure else ""
-    summary = f"replay {replay.id} has halted, because {replay.decided_why}{example}"
+    halted = "has halted, because" if replay.decided_by == SYSTEM_ACTOR else f"was halted by {replay.decided_by}:"
+    summary = f"replay {replay.id} {halted} {replay.decided_why}{example}"
     cancel, resume = f"redrive cancel {replay.id} --reason failed", f"redrive resume {replay.id} --reason fixed"
     if not replay.may_resume(now):
         return Wording(summary, "its approval has expired, so cancel it and recover again", cancel)

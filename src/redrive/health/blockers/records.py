@@ -28,7 +28,7 @@ class BlockerCode(enum.StrEnum):
     SCHEDULE_STUCK = "schedule_stuck"
     """A schedule is overdue, cannot enqueue its run, or has dropped its latest one."""
     REPLAY_HALTED = "replay_halted"
-    """A replay has halted itself, or runs but releases nothing. No other replay can send its remaining deliveries."""
+    """A replay is halted, or runs but releases nothing. No other replay can send its remaining deliveries."""
     ROWS_REMAIN = "rows_remain"
     """A scheduled sweep has left expired rows that are stuck. Each cause and table is one blocker."""
     SWEEP_REFUSED = "sweep_refused"

@@ -126,7 +126,11 @@ class FailureGroup(Record):
     new_version: str | None = None
     """A running application version that started after the workers on which these jobs last failed."""
     can_recover: bool = False
-    """Whether the cause may be fixed, because the group has recovered or there is a new version."""
+    """Whether the cause may be fixed, because the group has recovered or there is a new version. False if
+    ``in_replay`` is true."""
+    in_replay: bool = False
+    """Whether the group has only dead letters, and they are already in replays that can still run. This is
+    judged from the oldest and the newest, and from the size of their replays."""
     paused: bool = False
     filters: dict[str, str | int]
     """The search filters that select the group's deliveries. In a stuck group, they select the whole tenant."""

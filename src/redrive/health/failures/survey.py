@@ -17,6 +17,7 @@ from redrive.health.blockers.stuck_tenants import StuckReason, StuckTenant
 from redrive.health.explanation import describe_failure
 from redrive.health.failures.grouping import (
     Group,
+    GroupKey,
     TenantFailures,
     assign_states,
     build_groups,
@@ -44,6 +45,7 @@ from redrive.ledger.stats import failures
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import FailureCount, Success
 from redrive.ledger.tables import destinations
+from redrive.ledger.tables.replay_plans import get_replay_by_number, other_replays
 from redrive.ledger.tx import Tx
 
 MAX_GROUPS: Final = 1_000
@@ -129,7 +131,7 @@ def survey_failures(
     """Find the current failures of one tenant, or of all.
 
     ``visible`` keeps the seqs that the caller may see. If it is given, stuck tenants are not reported.
-    Without ``with_advice``, the groups' ``new_version`` and ``in_doubt`` are not read.
+    Without ``with_advice``, the groups' ``new_version``, ``in_doubt`` and ``in_replay`` are not read.
     """
     seqs, complete = read(lambda tx: failures.find_backlog(tx, now, tenant, limits.failed, limits.scanned))
     if visible is not None:
@@ -317,6 +319,7 @@ def _describe(
     has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
     unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
     options = find_recovery_options(tx, {seq for group in groups if with_advice for seq in group.backlog.sample_dead()})
+    replayed = _find_in_replays(tx, now, groups) if with_advice else set()
     version_of = cache(partial(failures.worker_version, tx))
     find_destination = cache(partial(destinations.find, tx))
 
@@ -340,6 +343,7 @@ def _describe(
             message = WRONG_SUCCESS_ADVICE
         event_types = list_event_types(backlog.counts)
         version = None if is_webhook else new_version(group)
+        in_replay = group.key in replayed
         cause = f"raised {error}" if error else describe_failure(category, status, newest.handler)
         if category == Category.OWN_FAULT and subject in unusable and unusable[subject].secrets_expired_at:
             cause = "has only expired signing secrets"
@@ -380,7 +384,8 @@ def _describe(
             succeeded_at=group.succeeded_at,
             tested_at=group.tested_at,
             new_version=version,
-            can_recover=group.state is FailureState.RECOVERED or version is not None,
+            can_recover=not in_replay and (group.state is FailureState.RECOVERED or version is not None),
+            in_replay=in_replay,
             filters=_filters(group) | ({} if tenant is None else {"tenant": tenant}),
         )
 
@@ -407,6 +412,22 @@ def _describe(
         )
 
     return tuple(describe(group) if isinstance(group, Group) else describe_stuck(group) for group in ranked)
+
+
+def _find_in_replays(tx: Tx, now: int, groups: Sequence[Group]) -> set[GroupKey]:
+    """Return the groups that a recovery would not change, because replays have yet to send all their deliveries."""
+    candidates = [group for group in groups if not group.backlog.waiting]
+    seqs = {seq for group in candidates for seq in group.backlog.sample_dead()}
+    replay_of = {seq: number for seq, number, _ in other_replays(tx, now, 0, seqs)} if seqs else {}
+    unsent = {number: get_replay_by_number(tx, number).progress.remaining for number in set(replay_of.values())}
+    keys = set()
+    for group in candidates:
+        sample = group.backlog.sample_dead()
+        if sample and sample <= replay_of.keys():
+            numbers = {replay_of[seq] for seq in sample}
+            if sum(unsent[number] for number in numbers) >= group.backlog.dead:
+                keys.add(group.key)
+    return keys
 
 
 def _name_event_types(event_types: Sequence[str]) -> str:

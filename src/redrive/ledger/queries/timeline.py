@@ -369,7 +369,11 @@ class _Timeline:
 
     def _add_transition(self, transition: _Transition, count: int | None) -> None:
         """Add the entry for a transition. ``count`` is the number of deferrals or reschedules that it stands for."""
-        if transition.code in _OPERATOR_CODES and transition.kind != IMPORTED:
+        is_replay_stop = transition.kind == "withdrawn" or transition.code == ReasonCode.REPLAY_STOPPED
+        if is_replay_stop and transition.actor == pauses.SYSTEM_ACTOR and not self.sees_all:
+            # The reason for an automatic halt counts the failures of every tenant in the replay.
+            transition = transition._replace(reason="its replay halted automatically")
+        elif transition.code in _OPERATOR_CODES and transition.kind != IMPORTED:
             transition = transition._replace(reason=self._readable(transition.actor, transition.reason))
         number, at, kind, generation, fence, category, actor, reason, amount, _code = transition
         text = _transition_text(transition)

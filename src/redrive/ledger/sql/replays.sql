@@ -51,9 +51,16 @@ WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
 -- name: replay_halted
--- The replays that an actor has halted since a time. $1 actor $2 that time
+-- The halted replays that have deliveries to send, in the order of their halts. $1 halted since
 SELECT redrive_id FROM {schema}.redrive
-WHERE state = 'halted' AND said_by = $1::text AND said_at >= $2::bigint ORDER BY said_at
+WHERE state = 'halted' AND said_at >= $1::bigint AND selected > released + skipped ORDER BY said_at
+
+-- name: replay_unstarted_plans
+-- The plans that can still be started. No index finds them, but they expire soon, so they are among the newest.
+-- $1 now $2 number of replays to read
+SELECT redrive_id FROM (SELECT redrive, redrive_id, state, expires_at FROM {schema}.redrive
+                        ORDER BY redrive DESC LIMIT $2::bigint) AS newest
+WHERE state = 'planned' AND expires_at > $1::bigint ORDER BY redrive
 
 -- name: replay_steppable
 -- The live replays, and those that must still take or release reservations. $1 now

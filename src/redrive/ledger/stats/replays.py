@@ -9,7 +9,6 @@ from redrive.domain.release import MAX_QUEUED_S, ReplayProgress, ReplayState, re
 from redrive.domain.units import DAY
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.limit_scopes import LimitView
-from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, delivery_scopes
 from redrive.ledger.tables import replay_plans
@@ -19,6 +18,7 @@ from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
 _HALT_REPORTED_US: Final = 7 * DAY
+_MAX_PLANS_READ: Final = 1_000
 
 
 class QueuedGroup(NamedTuple):
@@ -208,11 +208,17 @@ def list_running(tx: Tx, tenant: str | None) -> list[ReplayView]:
     return _limited_to(tenant, running)
 
 
-def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[ReplayView]:
-    """List the replays that have recently halted themselves, and still have deliveries to send."""
-    rows = tx.rows(sql("replay_halted"), (SYSTEM_ACTOR, now - _HALT_REPORTED_US))
-    halted = (replay_plans.get_replay(tx, replay_id) for (replay_id,) in rows)
-    return _limited_to(tenant, (view for view in halted if view.progress.remaining))
+def list_recently_halted(tx: Tx, now: int, tenant: str | None) -> list[ReplayView]:
+    """List the replays that have recently been halted, and still have deliveries to send."""
+    rows = tx.rows(sql("replay_halted"), (now - _HALT_REPORTED_US,))
+    return _limited_to(tenant, (replay_plans.get_replay(tx, replay_id) for (replay_id,) in rows))
+
+
+def list_stopped(tx: Tx, now: int) -> list[ReplayView]:
+    """List the replays that can be resumed, and then the plans that can be approved or started."""
+    rows = [*tx.rows(sql("replay_halted"), (0,)), *tx.rows(sql("replay_unstarted_plans"), (now, _MAX_PLANS_READ))]
+    views = (replay_plans.get_replay(tx, replay_id) for (replay_id,) in rows)
+    return [view for view in views if view.state is ReplayState.PLANNED or view.may_resume(now)]
 
 
 def _limited_to(tenant: str | None, views: Iterable[ReplayView]) -> list[ReplayView]:

@@ -206,6 +206,11 @@ def get_replay(tx: Tx, replay_id: str) -> ReplayView:
     return _first_or_raise(list_replays(tx, _check_id(replay_id)), replay_id)
 
 
+def get_replay_by_number(tx: Tx, number: int) -> ReplayView:
+    """Return a replay whose number this transaction has read."""
+    return list_replays(tx, before=number + 1)[0]
+
+
 def lock_replay(tx: Tx, replay_id: str) -> ReplayView:
     """Return a replay and lock it until the transaction ends. Raises :class:`NotFound` if it does not exist."""
     return _first_or_raise(

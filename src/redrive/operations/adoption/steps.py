@@ -25,6 +25,9 @@ from redrive.webhooks.job_deaths import update_subscribers
 PAGE_SIZE: Final = 2000
 """Number of deliveries or batches per transaction."""
 
+_TENANTS_REASON: Final = "the ledger was adopted"
+"""Stored on tenants' own objects instead of the operator's reason, which is about the whole ledger."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Adoption:
@@ -78,7 +81,7 @@ def stop_schedules(adoption: Adoption) -> None:
     """Pause the run-time schedules. Declared ones start anew with the next worker, without missed or requested runs."""
 
     def stop(tx: Tx, now: int) -> None:
-        tx.run(sql("adoption_pause_schedules"), (now, str(adoption.actor), adoption.reason, secrets.randbits(62)))
+        tx.run(sql("adoption_pause_schedules"), (now, str(adoption.actor), _TENANTS_REASON, secrets.randbits(62)))
         tx.run(sql("adoption_withdraw_runs"), (now,))
         tx.run(sql("adoption_forget_schedules"))
         tx.run(sql("deployments_clear"))  # their workers do not use this copy
@@ -101,7 +104,7 @@ def remove_destinations(adoption: Adoption) -> None:
             if not row.removed
         ]
         prefer_index_scans(tx)
-        destinations.remove_many(tx, now, renamed, adoption.reason)
+        destinations.remove_many(tx, now, renamed, _TENANTS_REASON)
         update_subscribers(tx, now)
         tx.run(sql("adoption_clear_services_in_use"))
 
@@ -134,7 +137,7 @@ def close_batches(adoption: Adoption) -> None:
 
     def close(tx: Tx, now: int, numbers: Sequence[int]) -> None:
         counts = {number: json.dumps(batches.summarize(batches.count_members(tx, number))) for number in numbers}
-        cancellation = (now, str(adoption.actor), adoption.reason)
+        cancellation = (now, str(adoption.actor), _TENANTS_REASON)
         tx.many(sql("adoption_close_batch"), [(number, *cancellation, counts[number]) for number in numbers])
         for statement in ("batch_callbacks_drop", "batch_watch_delete"):
             tx.many(sql(statement), [(number,) for number in numbers])

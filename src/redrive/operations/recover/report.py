@@ -57,7 +57,7 @@ class RecoveryPreview(SeenRecovery):
     @property
     def left_out(self) -> int:
         """Number of matching deliveries that need another action, or the same action later."""
-        return self.retry.blocked + count_left_out(self.replay.left_out)
+        return sum(left_out_by_reason(self.retry, self.replay).values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +88,5 @@ def left_out_by_reason(retry: BulkReport, replay: PlanPreview) -> dict[str, int]
     """Count the waiting deliveries and dead letters that need another action, by reason."""
     waiting = Counter({reason: retry.skipped.get(reason, 0) for reason in BLOCKING_REASONS})
     dead = Counter({str(reason): count for reason, count in replay.left_out.items() if reason not in _NEEDS_NO_ACTION})
+    dead[ExclusionReason.ELSEWHERE.value] = sum(replay.stopped_replays.values())  # a running replay needs no action
     return dict(waiting + dead)
-
-
-def count_left_out(exclusions: Mapping[str, int]) -> int:
-    """Count the dead letters that a replay excludes, except those that took effect or are in another replay."""
-    return sum(count for reason, count in exclusions.items() if reason not in _NEEDS_NO_ACTION)

@@ -25,6 +25,7 @@ from redrive.domain.recovery import (
     exclusion_reason,
     recovery_option,
 )
+from redrive.domain.release import ReplayState
 from redrive.domain.selectors import ExplicitEmpty, refuse_missing, without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
@@ -242,6 +243,8 @@ class PlanPreview(Record):
     """Commands that end up to five of the pauses that exclude dead letters, in scopes that the user controls."""
     checkpoints: int = field(default=0, kw_only=True)
     """Number of eligible jobs that continue from a checkpoint."""
+    stopped_replays: Mapping[str, int] = field(default_factory=dict, kw_only=True)
+    """Number of the deliveries excluded as ``elsewhere`` in each replay that is halted or not started, by its ID."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -395,6 +398,9 @@ class PreviewBuilder:
         """The withdrawn deliveries of the current page, by seq."""
         self.held_seqs: set[int] = set()
         self.checkpoints = 0
+        self.stopped_replay_of: dict[int, int] = {}
+        """The number of the halted or unstarted replay that includes each delivery of the current page, by seq."""
+        self.stopped_replays: Counter[int] = Counter()
         self.assessments: dict[int, EffectAssessment] = {}
         """The current page's jobs whose recovery option depends on their attempts, by seq."""
         self.retryable = self.retryable_left_out = self.last_replay = 0
@@ -445,7 +451,9 @@ class PreviewBuilder:
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
         """Load the facts that decide replay eligibility for a page of dead letters, and count each one."""
         seqs = [seq for seq, _ in page]
-        claimed_seqs = {row[0] for row in replay_plans.other_replays(self.tx, self.now, self.ignored_replay, seqs)}
+        claims = replay_plans.other_replays(self.tx, self.now, self.ignored_replay, seqs)
+        claimed_seqs = {seq for seq, _, _ in claims}
+        self.stopped_replay_of = {seq: number for seq, number, state in claims if state != ReplayState.RELEASING}
         if self.selection.deliveries:
             self.seqs.update(seqs)
         if self.versioned:
@@ -543,6 +551,10 @@ class PreviewBuilder:
             applied=tuple(self.applied),
             letters=tuple(self.dead_letters),
             died=failures,
+            stopped_replays={
+                replay_plans.get_replay_by_number(self.tx, number).id: count
+                for number, count in self.stopped_replays.most_common()
+            },
             ambiguities=dict(self.ambiguities),
             retryable=self.retryable,
             retryable_left_out=self.retryable_left_out,
@@ -612,6 +624,8 @@ class PreviewBuilder:
         group_counts["matches"] += 1
         if dead_letter.sequence is not None:
             self.order_warnings.add(seq, dead_letter, exclusion)
+        if exclusion is ExclusionReason.ELSEWHERE and seq in self.stopped_replay_of:
+            self.stopped_replays[self.stopped_replay_of[seq]] += 1
         if exclusion is not None:
             self._add_excluded(dead_letter, exclusion, facts.generation, retryable=retryable)
             return
