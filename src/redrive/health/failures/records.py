@@ -129,8 +129,8 @@ class FailureGroup(Record):
     """Whether the cause may be fixed, because the group has recovered or there is a new version. False if
     ``in_replay`` is true."""
     in_replay: bool = False
-    """Whether the group has only dead letters, and they are already in replays that can still run. This is
-    judged from the oldest and the newest, and from the size of their replays."""
+    """Whether the group's deliveries are already in replays that can still run. This is
+    judged from the oldest and newest dead letter, and from the size of their replays."""
     paused: bool = False
     filters: dict[str, str | int]
     """The search filters that select the group's deliveries. In a stuck group, they select the whole tenant."""

@@ -415,17 +415,17 @@ def _describe(
 
 
 def _find_in_replays(tx: Tx, now: int, groups: Sequence[Group]) -> set[GroupKey]:
-    """Return the groups that a recovery would not change, because replays have yet to send all their deliveries."""
-    candidates = [group for group in groups if not group.backlog.waiting]
-    seqs = {seq for group in candidates for seq in group.backlog.sample_dead()}
+    """Return the groups whose deliveries are all in replays that can still run, judged from a sample and counts."""
+    seqs = {seq for group in groups for seq in group.backlog.sample_dead()}
     replay_of = {seq: number for seq, number, _ in other_replays(tx, now, 0, seqs)} if seqs else {}
-    unsent = {number: get_replay_by_number(tx, number).progress.remaining for number in set(replay_of.values())}
+    progress = {number: get_replay_by_number(tx, number).progress for number in set(replay_of.values())}
     keys = set()
-    for group in candidates:
+    for group in groups:
         sample = group.backlog.sample_dead()
         if sample and sample <= replay_of.keys():
-            numbers = {replay_of[seq] for seq in sample}
-            if sum(unsent[number] for number in numbers) >= group.backlog.dead:
+            replays = [progress[number] for number in {replay_of[seq] for seq in sample}]
+            unsent, queued = sum(replay.remaining for replay in replays), sum(replay.in_flight for replay in replays)
+            if unsent >= group.backlog.dead and queued >= group.backlog.waiting:
                 keys.add(group.key)
     return keys
 
