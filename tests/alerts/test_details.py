@@ -198,7 +198,8 @@ def test_replay_that_an_operator_halts_is_no_incident(app):
     plan = app.plans.create(Selection(deliveries=(kill_job(app),)), reason="fixed")
     app.releases.start(plan.id)
     app.releases.halt(plan.id, reason="wait")
-    assert [blocker.code for blocker in app.insight.health().blockers] == ["dead_letters"]
+    severities = {blocker.code: blocker.severity for blocker in app.insight.health().blockers}
+    assert (severities.keys(), severities["replay_halted"]) == ({"dead_letters", "replay_halted"}, "warning")
 
 
 @sqlite_only

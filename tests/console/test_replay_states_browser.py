@@ -174,7 +174,6 @@ def test_stopped_replay_has_a_way_out(chromium: Browser, outage: Outage, state: 
     unsent, failed = TOTAL - len(outage.accepted) - len(outage.refused), len(outage.refused)
     rig: Any = outage  # the console helpers need only its ``app``
     with serve_console(rig) as address, signed_in_page(chromium, rig, address, "bob", Role.ADMIN, still=True) as page:
-        page.set_default_timeout(8000)  # TEMP
         bob, replay_url = PageDriver(page, keyboard=False), f"{address}/redrives/{replay_id}"
         save_screenshots(page, f"{state}-overview")
         assert page.locator(f"a[href='/redrives/{replay_id}']").count() >= 1
