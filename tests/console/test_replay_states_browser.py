@@ -226,7 +226,7 @@ def test_stopped_replay_has_a_way_out(chromium: Browser, outage: Outage, state: 
 def press_with_reason(user: PageDriver, button: str) -> None:
     form = user.page.locator("form", has=user.page.get_by_role("button", name=button, exact=True))
     for name, text in {"reason": "checked", "name": "crm", "rate": "50"}.items():
-        for field in form.locator(f"[name={name}]").all():
+        for field in form.locator(f"[name={name}]:visible").all():
             field.fill(text)
     user.press(button)
 
