@@ -61,6 +61,7 @@ lazy from redrive.health.failures.records import (
     FailureTrend,
 )
 lazy from redrive.health.failures.service import Failures
+lazy from redrive.health.outlook import BacklogOutlook, WaitReason
 lazy from redrive.health.reasons import StateReason
 lazy from redrive.health.situation import DestinationState, FailingDestination, OverallStatus, OverviewResponse
 lazy from redrive.health.why import Insight, StateCount, StatusExplanation
@@ -199,7 +200,8 @@ lazy from redrive.worker.settings import WorkerSettings
 __all__ = [
     "ActivePause", "Actor", "AddressPolicy", "AffectedTenant", "AfterDelete", "ApprovalThreshold",
     "ArchiveErasureReport", "ArchiveSelection", "ArchiveView", "AttemptSeries", "AttemptView", "Audit", "AuditChange",
-    "AuditEntry", "AuditFilter", "Batch", "BatchCallback", "BatchLink", "BatchMember", "BatchMemberPage", "BatchPage",
+    "AuditEntry", "AuditFilter", "BacklogOutlook", "Batch", "BatchCallback", "BatchLink",
+    "BatchMember", "BatchMemberPage", "BatchPage",
     "BatchResultPage", "BatchView", "Batches", "BlockedScope", "BlockerCode", "BlockerSeverity", "BlockerTotal",
     "BreakerRules", "BulkReport", "BurstResult", "CancelOptions", "CancelReport", "CancellationPreview", "CatalogEntry",
     "CatchUp", "Category", "ChainReport", "Checkpoint", "Child", "CleanupPolicies", "ClockRepair", "Columns", "Confirm",
@@ -237,6 +239,6 @@ __all__ = [
     "Sweeps", "TableImpact", "TamperingKind", "Task", "TaskDecorator", "TaskDefaults", "TaskJob", "TenantBacklog",
     "TenantErasure", "TenantFunction", "TenantMoveReport", "TenantScheduleView", "TenantSchedules", "TenantStatistics",
     "TenantView", "Tenants", "TimelineEntry", "Timeouts", "Timing", "TokenView", "Tokens", "TransportFailure",
-    "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown", "Via", "WhenFull", "WorkBlocker",
-    "WorkerSettings", "WorkerView",
+    "UnclaimedWork", "UnconfirmedDelivery", "UnfinishedOptions", "Unique", "Unknown", "Via", "WaitReason",
+    "WhenFull", "WorkBlocker", "WorkerSettings", "WorkerView",
 ]  # fmt: skip

@@ -215,8 +215,10 @@ def shell_quote(text: object) -> str:
     return shlex.quote(str(text))
 
 
-def capitalize_first(text: str) -> str:
-    """Capitalize the first letter."""
+def capitalize_first(text: str, name: str | None = None) -> str:
+    """Capitalize the first letter, unless the text starts with ``name`` or with an identifier such as ``dlv_01``."""
+    if re.match(r"[\w-]*(\d|_|[./@=]\w)", text) or (name and text.startswith(f"{name} ")):
+        return text
     return text[:1].upper() + text[1:]
 
 

@@ -18,6 +18,7 @@ from redrive import __version__
 from redrive.access.denials import DenialRecorder
 from redrive.alerts.details import find_page
 from redrive.console import formatting
+from redrive.console.action_results import RESULT_PARAM, ActionResult, load_result, new_result_id, store_result
 from redrive.console.background_queries import BackgroundQueries
 from redrive.console.current_alerts import find_alert
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
@@ -330,6 +331,13 @@ class UserContext(RequestContext):
         """Redirect to a console page with status 303."""
         return RedirectResponse(self.href(path, **query), 303)
 
+    def report(self, result: ActionResult, path: str, /, **query: object) -> RedirectResponse:
+        """Redirect to a console page that shows an action's result."""
+        result_id = new_result_id()
+        response = self.redirect(path, **query, **{RESULT_PARAM: result_id})
+        store_result(self.request, response, self.origin, (result_id, str(self.actor)), self.now, result)
+        return response
+
     def page(self, template: str, nav: str, title: str, *, told: Collection[str] = (), **facts: Any) -> HTMLResponse:
         """Render a page with the navigation and status banners.
 
@@ -358,6 +366,7 @@ class UserContext(RequestContext):
             going_out=running_replays,
             linked_alert=self._linked_alert(),
             page_of=find_page,
+            action_result=load_result(self.request, str(self.actor)),
             has_queues=bool(self.app.queues),
             # Other responses to a POST have rejected input or an audited payload, which an update would remove.
             is_live=template in _LIVE_TEMPLATES and (self.stands is None or bool(facts.get("action_report"))),

@@ -168,6 +168,11 @@ def _print_report(session: CliSession, report: ResumeReport) -> None:
         case ResumeReport(scope=LimitScope() as scope):
             webhook = session.backend().destinations.get(scope.name)
             destination.print_enabled(session, webhook, report.released)
+    if report.outlook is not None and session.out.is_table:
+        session.out.note(report.outlook.summary)
+        for reason in report.outlook.reasons:
+            next_step = f"{reason.remedy}: {reason.command}" if reason.command else reason.remedy
+            session.out.note(f"{reason.count} delayed: {reason.summary}; depends on {reason.changed_by}; {next_step}")
 
 
 def _print_release(session: CliSession, view: DeliveryView, *, can_start: bool) -> None:
@@ -182,14 +187,17 @@ def _print_release(session: CliSession, view: DeliveryView, *, can_start: bool) 
 def _print_ended_pause(session: CliSession, ended_pause: PauseView, report: ResumeReport) -> None:
     scope, ambiguous = limit_scope_of(ended_pause), report.in_doubt
     if not session.out.is_table:
-        session.out.document({**scope_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
+        outlook = report.outlook and report.outlook.as_dict()
+        session.out.document(
+            {**scope_json(session, ended_pause), "in_doubt": _count_json(ambiguous), "outlook": outlook}
+        )
         return
     names = session.operations.naming.labels()
     session.out.line(f"{limit_scope_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
     if report.still_disabled:
         session.out.warn("the destination is still disabled; to enable it, repeat this command")
     if ambiguous is None or ambiguous.count or ambiguous.more:
-        _report_ambiguous(session, scope, ambiguous, "will now be retried")
+        _report_ambiguous(session, scope, ambiguous, "will be retried")
     active_pauses = session.backend().list_pauses()
     if scope.kind is not GateKind.ALL and any(view.kind == "all" for view in active_pauses):
         session.out.warn("everything is still paused: redrive resume --all --reason over")

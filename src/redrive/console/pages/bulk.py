@@ -2,7 +2,7 @@
 
 import json
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import chain
 from typing import Any, Final, Literal
@@ -11,6 +11,7 @@ from starlette.responses import Response, StreamingResponse
 
 from redrive.access.lookup import resolve_tenants
 from redrive.console import filters
+from redrive.console.action_results import ActionResult
 from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL_S
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
@@ -100,8 +101,12 @@ def _render_preview(
     return _render_page(visit, action, **task.result()) if task.done else _render_page(visit, "counting")
 
 
-def _redirect_to_list(visit: UserContext, state: str, **counts: int | None) -> Response:
-    return visit.redirect("/deliveries", state=state, **filters.filter_params(visit), **counts)
+def _redirect_to_list(visit: UserContext, state: str, message: str, shortfalls: Sequence[str] = ()) -> Response:
+    return visit.report(ActionResult(message, shortfalls), "/deliveries", state=state, **filters.filter_params(visit))
+
+
+def _skipped(report: BulkReport) -> list[str]:
+    return [f"{count:,} skipped: {explanation}." for count, explanation in report.skips()]
 
 
 # Unfinished deliveries
@@ -174,7 +179,10 @@ def retry(visit: UserContext) -> Response:
     seen, reason = SeenRetry(_confirmed_preview(visit).selected_at), visit.form.get("reason", "")
     rate = per_second_by_default(visit.form.get("rate", "")) or None
     report = visit.app.retry(reason=reason, rate=rate, seen=seen, **_delivery_arguments(visit))
-    return _redirect_to_list(visit, "waiting", retried=report.count, blocked=report.blocked or None)
+    message = f"Retry requested: {report.count:,} moved forward."
+    if report.breakers:
+        message += " An open circuit breaker sends one trial delivery first."
+    return _redirect_to_list(visit, "waiting", message, _skipped(report))
 
 
 def preview_cancel(visit: UserContext) -> Response:
@@ -192,7 +200,8 @@ def cancel(visit: UserContext) -> Response:
     """Cancel the previewed deliveries."""
     preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
     report = visit.app.cancel(reason=reason, seen=preview, **_delivery_arguments(visit))
-    return _redirect_to_list(visit, "cancelled", cancelled=report.cancelled, cancelling=report.running or None)
+    running = [f"{report.running:,} running will be cancelled unless the attempt succeeds."] if report.running else []
+    return _redirect_to_list(visit, "cancelled", f"{report.cancelled:,} cancelled.", running)
 
 
 # Dead letters
@@ -268,17 +277,19 @@ def discard(visit: UserContext) -> Response:
     preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
     resolved: Literal["applied"] | None = "applied" if "applied" in visit.form else None
     report = visit.app.cancel(reason=reason, resolved=resolved, seen=preview, **_discard_arguments(visit))
-    return _redirect_to_list(visit, "dead", discarded=report.cancelled)
+    return _redirect_to_list(visit, "dead", f"{report.cancelled:,} discarded.")
 
 
 def acknowledge(visit: UserContext) -> Response:
     """Acknowledge the previewed dead letters."""
     selection, preview = _require_unchanged_selection(visit)
     reason, expected = visit.form.get("reason", ""), "expected" in visit.form
-    visit.app.dead_letters.acknowledge(selection, reason=reason, actor=visit.actor, seen=preview, expected=expected)
+    count = visit.app.dead_letters.acknowledge(
+        selection, reason=reason, actor=visit.actor, seen=preview, expected=expected
+    )
     if expected:
         return visit.redirect("/expected")
-    return _redirect_to_list(visit, "dead", acknowledged=preview.count)
+    return _redirect_to_list(visit, "dead", f"{count:,} acknowledged.")
 
 
 def approve_discard(visit: UserContext) -> Response:

@@ -12,6 +12,7 @@ from starlette.responses import RedirectResponse, Response
 
 from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.console import filters
+from redrive.console.action_results import ActionResult
 from redrive.console.arguments import is_background_request, load_arguments
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
 from redrive.console.key_search import is_known_key, look_up_key, look_up_key_briefly, other_tenants_with_key
@@ -22,6 +23,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import WEBHOOK, executor_of
 from redrive.domain.identity import is_id
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.text import plural
 from redrive.domain.units import DAY
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, NotFound, RedriveError
@@ -31,6 +33,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.filters import intersect_ranges
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView, SearchPage
+from redrive.operations.pause.pausing import Pausing
 
 STATES: Final = {
     "all": "All",
@@ -57,15 +60,6 @@ _ACTIONS: Final = {
     **{state: {"cancel": "Cancel"} for state in ("due", "held", "running")},
 }
 """The bulk actions that each tab offers, with their labels."""
-_RESULT_MESSAGES: Final = {
-    "retried": "Retry requested: {:,} moved forward.",
-    "blocked": "{:,} skipped as paused, held, dead-lettered or waiting for Retry-After.",
-    "cancelled": "{:,} cancelled.",
-    "cancelling": "{:,} running will be cancelled unless the attempt succeeds.",
-    "acknowledged": "{:,} acknowledged.",
-    "discarded": "{:,} discarded.",
-}
-"""Messages for the counts that a bulk action adds to the URL when it returns to the list."""
 _PAGE: Final = 50
 _MAX_HOLDS: Final = 500
 """Maximum number of deliveries held per request. Each hold gets its own audit entry."""
@@ -191,7 +185,6 @@ def search(visit: UserContext) -> Response:
         filled={name: any(getattr(row, name) for row in rows) for name in DeliveryListRow._fields},
         arguments=load_arguments(visit, [row.id for row in rows if executor_of(row.handler) != WEBHOOK]),
         actions=_ACTIONS.get(state, {}),
-        results=_result_messages(visit),
         next=next_cursor,
         continued=after is not None,
         states=STATES,
@@ -236,14 +229,6 @@ def _explain_unknown_handler(visit: UserContext) -> RedriveError | None:
     except NotFound as error:
         return error
     return None
-
-
-def _result_messages(visit: UserContext) -> list[str]:
-    """Return the messages that report a bulk action's result, from the counts in the query string."""
-    counts = {name: visit.param(name) or "" for name in _RESULT_MESSAGES}
-    return [
-        _RESULT_MESSAGES[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19
-    ]
 
 
 def _text_search(visit: UserContext, search_text: str, state: str, after: str | None) -> TextSearchResult | Response:
@@ -330,9 +315,10 @@ def hold(visit: UserContext) -> Response:
         after = page.next
         if after is None:
             break
-    _apply_to_each(visit, visit.app.pause, delivery_ids)
+    held, skipped = _apply_to_each(visit, visit.app.pause, delivery_ids)
+    result = ActionResult(f"Put {plural(len(held), 'delivery')} on hold.", skipped)
     params = {"state": "waiting"} if after is None else {"state": state, "more": 1}
-    return visit.redirect("/deliveries", **params, **filters.filter_params(visit))
+    return visit.report(result, "/deliveries", **params, **filters.filter_params(visit))
 
 
 def release(visit: UserContext) -> Response:
@@ -343,14 +329,31 @@ def release(visit: UserContext) -> Response:
     checked_ids = [
         visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in listed_ids
     ]  # checks access to each
-    _apply_to_each(visit, visit.app.resume, checked_ids)
-    return visit.redirect("/deliveries", state="waiting", **filters.filter_params(visit))
+    released, skipped = _apply_to_each(visit, visit.app.resume, checked_ids)
+    pausing = Pausing(visit.app.ledger)
+    outlook = pausing.outlook(pausing.sample_deliveries(released, actor=visit.actor), actor=visit.actor)
+    result = ActionResult.with_outlook(f"Ended the hold on {plural(len(released), 'delivery')}.", outlook)
+    return visit.report(
+        result._replace(shortfalls=[*skipped, *result.shortfalls]),
+        "/deliveries",
+        state="waiting",
+        **filters.filter_params(visit),
+    )
 
 
-def _apply_to_each(visit: UserContext, operation: Callable[..., object], delivery_ids: Sequence[str]) -> None:
+def _apply_to_each(
+    visit: UserContext, operation: Callable[..., object], delivery_ids: Sequence[str]
+) -> tuple[list[str], list[str]]:
+    """Return the IDs of the deliveries that the operation changed, and a line about the others, if there are any."""
+    changed, conflicts = [], []
     for delivery_id in delivery_ids:
-        with contextlib.suppress(Conflict):  # already running, finished or changed by another user
+        try:
             operation(delivery_id, reason=visit.form["reason"], actor=visit.actor)
+        except Conflict as conflict:  # already running, finished or changed by another user
+            conflicts.append(conflict.message)
+        else:
+            changed.append(delivery_id)
+    return changed, [f"{len(conflicts):,} unchanged: for example, {conflicts[0]}."] if conflicts else []
 
 
 def _find_destinations(visit: UserContext, name: str, state: str | None) -> list[tuple[str, str]]:

@@ -10,6 +10,7 @@ from typing import Final, Literal, NamedTuple
 from starlette.responses import JSONResponse, Response
 
 from redrive.config.log_url import format_log_url
+from redrive.console.action_results import ActionResult
 from redrive.console.arguments import load_arguments
 from redrive.console.formatting import (
     AMBIGUITIES,
@@ -277,8 +278,8 @@ def hold(visit: UserContext) -> Response:
 def release(visit: UserContext) -> Response:
     """Remove the delivery's hold."""
     view, reason = _form_target(visit)
-    visit.app.resume(view.id, reason=reason, actor=visit.actor)
-    return visit.redirect(f"/deliveries/{view.id}")
+    report = visit.app.resume(view.id, reason=reason, actor=visit.actor)
+    return visit.report(ActionResult.with_outlook("Ended the hold.", report.outlook), f"/deliveries/{view.id}")
 
 
 def cancel(visit: UserContext) -> Response:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console import paging
+from redrive.console.action_results import ActionResult
 from redrive.console.charts import StepChart, build_bar_chart, build_duration_chart, build_step_chart
 from redrive.console.failure_table import FailureRow, FailureTable, destination_failures
 from redrive.console.formatting import (
@@ -38,6 +39,7 @@ from redrive.domain.values import check_reason
 from redrive.errors import InvalidInput, NotFound
 from redrive.health.destination_state import DestinationStatus
 from redrive.health.failures.records import FailureState
+from redrive.health.outlook import NOT_DUE, BacklogOutlook
 from redrive.health.overview import Overview
 from redrive.health.situation import DestinationSummary, HealthLevel
 from redrive.ledger.limits import limit_scopes
@@ -45,6 +47,7 @@ from redrive.ledger.limits.limit_scopes import ADAPTIVE, OPERATOR, LimitView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.show.history import destination_changes
 from redrive.tuning.estimates.advice import Advice, advise
 from redrive.tuning.estimates.history import read_histories
@@ -189,6 +192,7 @@ def show(visit: UserContext) -> Response:
     scope = load_limits(visit, _limit_scope(visit))
     last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
     test_result = last_test_result(history, health.since_at or 0)
+    outlook = _load_outlook(visit)
     # If the destination is unhealthy, mark on the chart when that began.
     marker_at = health.since_at if health.does else None
     marker_text = describe_last_failure(health) if health.does >= HealthLevel.BREAKER else status_badge(health).word
@@ -203,7 +207,8 @@ def show(visit: UserContext) -> Response:
         failing_types=failing_types,
         link=destination_param(health),
         name=visit.destination_label(health.destination),
-        headline=_headline(visit, health, test_result),
+        headline=_headline(visit, health, test_result, outlook),
+        outlook=outlook,
         trial=test_result,
         sign=status_badge(health),
         answers=responses,
@@ -306,7 +311,9 @@ def _history_row(visit: UserContext, health: DestinationSummary, entry: Timeline
     return entry.at, icon, tone, capitalize_first(shorten_timestamps(text, visit.now))
 
 
-def _headline(visit: UserContext, health: DestinationSummary, test_result: LastTestResult) -> Headline:
+def _headline(
+    visit: UserContext, health: DestinationSummary, test_result: LastTestResult, outlook: BacklogOutlook
+) -> Headline:
     """Build the destination page's headline from its health level (``does``) and recent responses."""
     now = visit.now
     since = "" if health.since_at is None else f" since {format_minute(health.since_at, now)}"
@@ -343,6 +350,9 @@ def _headline(visit: UserContext, health: DestinationSummary, test_result: LastT
     if health.does is HealthLevel.BLOCKED:
         until = "" if health.until_at is None else f" until {format_minute(health.until_at, now)}"
         return Headline("wait", "warn", f"The receiver is rate limiting us{until}", backlog_text)
+    if any(reason.code != NOT_DUE for reason in outlook.reasons):
+        title = "Some deliveries are delayed" if outlook.ready.count else "Deliveries are not being sent"
+        return Headline("wait", "warn", title, outlook.summary)
     if health.tested_at is not None:
         title = f"Recovered: the test at {clock(health.tested_at, now)} succeeded"
         return Headline("ok", "off", title, f"{backlog_text} Dead letters are sent only if you replay them.")
@@ -363,8 +373,17 @@ def _limit_scope(visit: UserContext) -> Gate:
     return Gate(GateKind.DESTINATION, _destination_id(visit))
 
 
-def _redirect_to_destination(visit: UserContext) -> Response:
-    return visit.redirect(f"/destinations/{_destination_id(visit)}")
+def _report(visit: UserContext, result: ActionResult) -> Response:
+    return visit.report(result, f"/destinations/{_destination_id(visit)}")
+
+
+def _name(visit: UserContext) -> str:
+    return visit.destination_label(_destination_id(visit))
+
+
+def _load_outlook(visit: UserContext) -> BacklogOutlook:
+    pausing = Pausing(visit.app.ledger)
+    return pausing.outlook(pausing.sample(_limit_scope(visit), tenant=visit.tenant), actor=visit.actor)
 
 
 def pause(visit: UserContext) -> Response:
@@ -372,22 +391,26 @@ def pause(visit: UserContext) -> Response:
     _get_health(visit)
     reason, duration = visit.form.get("reason", ""), visit.form.get("until") or None
     visit.app.pause(destination=_destination_id(visit), as_is=True, duration=duration, reason=reason, actor=visit.actor)
-    return _redirect_to_destination(visit)
+    return _report(visit, ActionResult(f"Paused {_name(visit)}. Running attempts will finish."))
 
 
 def resume(visit: UserContext) -> Response:
     """Resume the destination."""
     _get_health(visit)
     reason = visit.form.get("reason", "")
-    visit.app.resume(destination=_destination_id(visit), as_is=True, reason=reason, actor=visit.actor)
-    return _redirect_to_destination(visit)
+    report = visit.app.resume(destination=_destination_id(visit), as_is=True, reason=reason, actor=visit.actor)
+    return _report(visit, ActionResult.with_outlook(f"Resumed {_name(visit)}.", report.outlook))
 
 
 def test(visit: UserContext) -> Response:
     """Send a signed test event to the destination."""
     _get_health(visit)
-    visit.app.destinations.test(_destination_id(visit), actor=visit.actor, reason=visit.form.get("reason") or None)
-    return _redirect_to_destination(visit)
+    reason = visit.form.get("reason") or None
+    result = visit.app.destinations.test(_destination_id(visit), actor=visit.actor, reason=reason)
+    if result.delivered:
+        return _report(visit, ActionResult("The test event succeeded. A test sends no waiting deliveries."))
+    failure = describe_failure(result.outcome.category, result.outcome.status)
+    return _report(visit, ActionResult("The test event failed.", [f"The destination {failure}."]))
 
 
 def enable(visit: UserContext) -> Response:
@@ -395,5 +418,6 @@ def enable(visit: UserContext) -> Response:
     _get_health(visit)
     reason_ = visit.form.get("reason", "")
     check_reason(reason_)
-    visit.app.destinations.enable(_destination_id(visit), actor=visit.actor, reason=reason_)
-    return _redirect_to_destination(visit)
+    released = visit.app.destinations.enable(_destination_id(visit), actor=visit.actor, reason=reason_)
+    message = f"Enabled {_name(visit)}, which ended the hold on {plural(released, 'delivery')}."
+    return _report(visit, ActionResult.with_outlook(message, _load_outlook(visit)))

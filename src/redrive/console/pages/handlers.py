@@ -5,12 +5,14 @@ from typing import Final
 from starlette.responses import Response
 
 from redrive.console import time_charts
+from redrive.console.action_results import ActionResult
 from redrive.console.failure_table import handler_failures
 from redrive.console.formatting import Badge
 from redrive.console.pages.workers import status_badge
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.limits import Gate, GateKind
+from redrive.domain.text import plural
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
 from redrive.health.handlers import HandlerDetail, HandlerStatistics, HandlerSummary
@@ -86,14 +88,17 @@ def interrupt(visit: UserContext) -> Response:
     """End the handler's stalled attempts."""
     require_permission(visit.actor, Role.OPERATOR, "interrupt the attempts of all tenants", None)
     handler = _limit_scope(visit).name
-    visit.app.operations.hangs.interrupt(
+    interruption = visit.app.operations.hangs.interrupt(
         handler,
         reason=visit.form.get("reason", ""),
         pause="pause" in visit.form,
         include_active="include_active" in visit.form,
         actor=visit.actor,
     )
-    return visit.redirect(f"/handlers/{handler}")
+    result = ActionResult(f"Ended {plural(len(interruption.deliveries), 'attempt')}.")
+    if not interruption.deliveries:
+        result = ActionResult("Nothing was changed or paused.", ["No running attempt is stalled."])
+    return visit.report(result, f"/handlers/{handler}")
 
 
 def pause(visit: UserContext) -> Response:
@@ -101,14 +106,14 @@ def pause(visit: UserContext) -> Response:
     scope, duration = _limit_scope(visit), visit.form.get("until", "")
     reason = visit.form.get("reason", "")
     visit.app.pause(handler=scope.name, as_is=True, duration=duration or None, reason=reason, actor=visit.actor)
-    return visit.redirect(f"/handlers/{scope.name}")
+    return visit.report(ActionResult(f"Paused {scope}. Running attempts will finish."), f"/handlers/{scope.name}")
 
 
 def resume(visit: UserContext) -> Response:
     """Resume the handler."""
     scope = _limit_scope(visit)
-    visit.app.resume(handler=scope.name, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect(f"/handlers/{scope.name}")
+    report = visit.app.resume(handler=scope.name, reason=visit.form.get("reason", ""), actor=visit.actor)
+    return visit.report(ActionResult.with_outlook(f"Resumed {scope}.", report.outlook), f"/handlers/{scope.name}")
 
 
 def format_percent(part: int, whole: int) -> str:

@@ -4,6 +4,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
@@ -71,5 +72,6 @@ def resume(visit: UserContext) -> Response:
     if kind is None:
         raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
     scope = Gate(kind, visit.form.get("name", ""))
-    visit.app.resume(**scope_options(scope), reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect("/")
+    report = visit.app.resume(**scope_options(scope), reason=visit.form.get("reason", ""), actor=visit.actor)
+    name = visit.destination_label(scope.name) if kind is GateKind.DESTINATION else scope
+    return visit.report(ActionResult.with_outlook(f"Resumed {name}.", report.outlook), "/")

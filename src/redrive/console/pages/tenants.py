@@ -2,6 +2,7 @@
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.failure_table import build_row
 from redrive.console.limit_form import save_limit
 from redrive.console.pages.destinations import load_limits
@@ -50,5 +51,5 @@ def set_limit(visit: UserContext) -> Response:
 def pause(visit: UserContext) -> Response:
     """Pause the tenant. Its deliveries do not expire while paused."""
     reason = visit.form.get("reason", "")
-    visit.app.pause(tenant=_limit_scope(visit).name, as_is=True, reason=reason, actor=visit.actor)
-    return visit.redirect("/")
+    new_pause = visit.app.pause(tenant=_limit_scope(visit).name, as_is=True, reason=reason, actor=visit.actor)
+    return visit.report(ActionResult(f"Paused tenant {new_pause.name}. Running attempts will finish."), "/")

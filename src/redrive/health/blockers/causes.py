@@ -312,10 +312,7 @@ class CauseFinder:
 
     def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
         for scope in filter(self.limits.__contains__, group.scopes if self.limits else ()):
-            is_owned = scope.kind is GateKind.TENANT or (
-                scope.kind is GateKind.DESTINATION and group.handler == WEBHOOK
-            )
-            for cause in self.of_scope(self.limits[scope], group.tenant if is_owned else None):
+            for cause in self.of_scope(self.limits[scope], group.owner_of(scope)):
                 if not (group.is_due or cause.code is BlockerCode.PAUSED):
                     yield cause._replace(severity=None)
                 elif cause.is_inherited_limit:  # reported at once, unlike a scope's own limit

@@ -90,6 +90,11 @@ class BacklogGroup(NamedTuple):
             scopes.append(Gate(GateKind.CREDENTIAL, self.credential))
         return scopes
 
+    def owner_of(self, scope: Gate) -> str | None:
+        """Return the deliveries' tenant if one of their limit scopes is its own, and None if tenants share it."""
+        is_owned = scope.kind is GateKind.TENANT or (scope.kind is GateKind.DESTINATION and self.handler == WEBHOOK)
+        return self.tenant if is_owned else None
+
 
 class UnusableDestination(NamedTuple):
     """A destination that is disabled, or whose signing secrets have all expired."""

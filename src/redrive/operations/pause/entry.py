@@ -114,7 +114,9 @@ class PauseMixin(OperationHost):
         """Resume paused deliveries, a disabled destination or a halted replay.
 
         Pass an ID or one scope. Other pauses that cover the same deliveries still apply. After a pause that stopped
-        the deliveries' age, their deadlines are extended by the paused time.
+        the deliveries' age, their deadlines are extended by the paused time. A resumed destination whose circuit
+        breaker is open gets its trial delivery as soon as one is due. A receiver's Retry-After still applies. The
+        report's ``outlook`` counts the deliveries that can start, and explains why the others cannot.
 
         Args:
             subject: ID of a held delivery (``dlv_...``) or a halted replay (``rdr_...``).

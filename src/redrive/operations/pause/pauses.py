@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from redrive.domain.actor import Actor, Role
@@ -58,17 +59,21 @@ class ScopePause:
         SCOPE_ACCESS.authorize(actor)
         preview, not_paused = self._inspect()  # count the deliveries in doubt before workers can start them
         scope, warnings = preview.scope, preview.warnings
+        if not_paused is not None and not force:
+            raise NotFound(not_paused.message, param=not_paused.param, hint=f"to {preview.change}, pass `force`")
+        if preview.ends == "disabled":
+            released = self._services.destinations.enable(scope.name, actor=actor, reason=reason, progress=progress)
+            outlook = self._pausing.outlook(self._pausing.sample(scope.gate), actor=actor)
+            return ResumeReport("disabled", scope=scope, released=released, outlook=outlook)
+        waiting = self._pausing.sample(scope.gate)  # likewise, so that the report includes those that start at once
         if not_paused is None:
             pause = self._pausing.resume(scope.gate, reason=reason, actor=actor, progress=progress)
             is_disabled = self._find_disabled(scope.gate) is not None
-            return ResumeReport("pause", pause, preview.in_doubt, is_disabled, scope, warnings=warnings)
-        if not force:
-            raise NotFound(not_paused.message, param=not_paused.param, hint=f"to {preview.change}, pass `force`")
-        if preview.ends == "block":
+            report = ResumeReport("pause", pause, preview.in_doubt, is_disabled, scope, warnings=warnings)
+        else:
             self._services.limits.unblock(scope.gate, reason=reason, actor=actor)
-            return ResumeReport("block", scope=scope, warnings=warnings)
-        released = self._services.destinations.enable(scope.name, actor=actor, reason=reason, progress=progress)
-        return ResumeReport("disabled", scope=scope, released=released)
+            report = ResumeReport("block", scope=scope, warnings=warnings)
+        return replace(report, outlook=self._pausing.outlook(waiting, actor=actor))
 
     def preview(self) -> ResumePreview:
         """Return the change that would restart the scope. Raise :class:`NotFound` if there is none."""
@@ -145,9 +150,11 @@ class SubjectPause:
         if subject.startswith("rdr_"):
             replay = services.releases.resume(subject, reason=reason, actor=actor, attended=attended)
             return ResumeReport("halt", replay=replay)
-        can_start = Pausing(services.ledger).release(subject, reason=reason, actor=actor)
+        pausing = Pausing(services.ledger)
+        can_start = pausing.release(subject, reason=reason, actor=actor)
+        outlook = pausing.outlook(pausing.sample_deliveries([subject], actor=actor), actor=actor)
         delivery = services.operations.show(subject, actor=actor)
-        return ResumeReport("hold", still_disabled=not can_start, delivery=delivery)
+        return ResumeReport("hold", still_disabled=not can_start, delivery=delivery, outlook=outlook)
 
 
 def refuse_unused(subject: str, **options: object) -> None:

@@ -1,7 +1,7 @@
 """Pausing all work or one handler, destination, tenant or credential scope, and holding individual deliveries."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from redrive.access import lookup
@@ -16,6 +16,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
+from redrive.health.outlook import BacklogOutlook, BacklogSample, assess, sample_scope
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import deadlines
 from redrive.ledger.lifecycle.close import StateRow, lock_state
@@ -30,7 +31,8 @@ from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.queries.own_reasons import without_reasons
 from redrive.ledger.records import Count, PauseView
-from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.stats import backlog
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.tables import destinations
@@ -129,6 +131,31 @@ class Pausing:
             return doubts.count_in_scope(tx, scope)
 
         return self._ledger.read_sync(query)
+
+    def sample(self, scope: Gate, *, tenant: str | None = None) -> BacklogSample:
+        """Read the waiting deliveries of a scope to which the caller has checked the actor's access."""
+
+        def query(tx: Tx) -> BacklogSample:
+            prefer_index_scans(tx)
+            return sample_scope(tx, self._ledger.estimate(), scope, tenant)
+
+        return self._ledger.read_sync(query)
+
+    def sample_deliveries(self, delivery_ids: Iterable[str], *, actor: str) -> BacklogSample:
+        """Read some deliveries for :meth:`outlook`."""
+
+        def query(tx: Tx) -> BacklogSample:
+            seqs = [lookup.resolve_delivery(tx, actor, delivery_id) for delivery_id in delivery_ids]
+            return BacklogSample(backlog.load_deliveries(tx, self._ledger.estimate(), seqs))
+
+        return self._ledger.read_sync(query)
+
+    def outlook(self, sample: BacklogSample, *, actor: str) -> BacklogOutlook:
+        """Report how many of the sampled deliveries can start now, and why the others cannot."""
+        is_confined = not is_unrestricted_actor(actor)
+        return self._ledger.read_sync(
+            lambda tx: assess(tx, ledger_now(tx, self._ledger.estimate()), sample, is_confined=is_confined)
+        )
 
     def active_pauses(self, *, tenant: str | None = None, actor: str = "library") -> ActivePauses:
         """Return the active pauses that the actor may see, optionally only those that can concern ``tenant``."""

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from typing import Any, Literal
 
+from redrive.health.outlook import BacklogOutlook
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import Count, DeliveryView, PauseView
 from redrive.ledger.tables.replay_plans import ReplayView
@@ -64,6 +65,8 @@ class ResumeReport:
     """The number of held deliveries that enabling the destination released."""
     warnings: tuple[str, ...] = ()
     """The ways in which the scope may differ from the one that the caller meant."""
+    outlook: BacklogOutlook | None = None
+    """How many of the waiting deliveries can start, and why the others cannot. None for a replay."""
 
 
 def pause_fields(pause: PauseView) -> dict[str, Any]:
