@@ -119,7 +119,6 @@ STATES: Final = {
 
 @contextmanager
 def outage(folder: Path) -> Iterator[Outage]:
-    folder.mkdir(exist_ok=True)
     with console_rig(folder / "ledger.db") as rig, receiver() as server:
         policy = full_policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR, jitter=Jitter.NONE)
         crm = rig.destination("crm", policy=policy)
@@ -171,6 +170,7 @@ def test_backlog_follows_the_trial_delivery_of_a_fixed_destination(tmp_path: Pat
         assert len(stopped.receiver.seen) == _BACKLOG
 
 
+@pytest.mark.slow
 def test_resume_reports_a_missing_worker_and_a_sequence(tmp_path: Path) -> None:
     with outage(tmp_path) as stopped:
         app = stopped.rig.app
@@ -229,7 +229,7 @@ def press_every_button(chromium: Browser, stopped: Outage, name: str) -> None:
             before = len(stopped.receiver.seen)
             with page.expect_navigation():
                 form.locator("button").click()
-            message = page.inner_text("#done")
+            message = page.inner_text("#done, #wrong")  # a test without a usable secret is refused
             if action == "test":
                 was_accepted = len(stopped.receiver.seen) > before and not stopped.receiver.answers
                 assert ("test event succeeded" in message) == was_accepted, (name, message)
@@ -242,17 +242,11 @@ def press_every_button(chromium: Browser, stopped: Outage, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "names",
-    [
-        pytest.param(["breaker"], marks=pytest.mark.slow, id="breaker"),
-        pytest.param([name for name in STATES if name != "breaker"], marks=pytest.mark.full, id="others"),
-    ],
+    "name", [pytest.param(name, marks=pytest.mark.slow if name == "breaker" else pytest.mark.full) for name in STATES]
 )
-def test_every_button_of_a_stopped_destination_reports_what_the_receiver_gets(tmp_path: Path, names: list[str]) -> None:
-    with launch_browser() as chromium:
-        for name in names:
-            with outage(tmp_path / name) as stopped:
-                STATES[name].enter(stopped)
-                if name == "rate":
-                    assert stopped.run_worker() == 1
-                press_every_button(chromium, stopped, name)
+def test_every_button_of_a_stopped_destination_reports_what_the_receiver_gets(tmp_path: Path, name: str) -> None:
+    with launch_browser() as chromium, outage(tmp_path) as stopped:
+        STATES[name].enter(stopped)
+        if name == "rate":
+            assert stopped.run_worker() == 1
+        press_every_button(chromium, stopped, name)
