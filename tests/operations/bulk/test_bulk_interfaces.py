@@ -144,7 +144,7 @@ def test_console_computes_the_preview_of_a_large_bulk_retry_in_the_background(
     assert "task" in url.params
     until(lambda: "seen-count" in browser.get(url).text)
     assert submit(browser, browser.get(url), rate="50").status_code == 403
-    assert submit(browser, browser.get(url)).url.params["retried"] == "3"
+    assert "3 moved forward" in submit(browser, browser.get(url)).text
 
 
 def test_console_replays_selected_dead_letters_and_discards_the_rest_after_approval(testbed: ConsoleRig) -> None:

@@ -306,8 +306,8 @@ def _history_row(visit: UserContext, health: DestinationSummary, entry: Timeline
     text = entry.text
     if entry.kind in ("opened", "closed", "reopened"):
         icon, text = "breaker", f"circuit breaker {text}"
-    for name in (f" of destination {health.name}", f" destination {health.name}"):
-        text = text.replace(name, "", 1)
+    for preposition in (" of", " to", ""):
+        text = text.replace(f"{preposition} destination {health.name}", "", 1)
     return entry.at, icon, tone, capitalize_first(shorten_timestamps(text, visit.now))
 
 
@@ -351,7 +351,7 @@ def _headline(
         until = "" if health.until_at is None else f" until {format_minute(health.until_at, now)}"
         return Headline("wait", "warn", f"The receiver is rate limiting us{until}", backlog_text)
     if any(reason.code != NOT_DUE for reason in outlook.reasons):
-        title = "Some deliveries are delayed" if outlook.ready.count else "Deliveries are not being sent"
+        title = "Some deliveries are delayed" if outlook.ready.count else "Waiting deliveries are delayed"
         return Headline("wait", "warn", title, outlook.summary)
     if health.tested_at is not None:
         title = f"Recovered: the test at {clock(health.tested_at, now)} succeeded"
