@@ -52,6 +52,7 @@ AUDIT_DETAILS = {
     "destination.remove": "Destination ID | Old and new name",
     "destination.tested": "Destination ID | `ok`, `status`, `category`, `duration_us`",
     "endpoint.described endpoint.secret_revealed": "Destination ID |",
+    "endpoint.dismiss": "Destination ID | `dismissed`",
     "endpoint.example endpoint.recover endpoint.resend endpoint.resume": "Destination ID | The delivery, or the counts "
     "and period",
     "endpoint.template": "`endpoints` | The template, without its event catalog",

@@ -104,7 +104,7 @@ def schedule_an_event_that_reaches_nobody(world):
     world.desk.change("UPDATE @tenant_schedule SET error = ?", "the destination does not subscribe")
 
 
-@case("replay_halted", "incident", 3, None, "failing")
+@case("replay_halted", "incident", 3, None, "failing held")
 def halt_the_replay_as_a_worker_would(world):
     (replay,) = world.app.releases.list_running()
     world.app.ledger.transact_sync(lambda tx, now: steps.halt(tx, now, replay, steps.SYSTEM_ACTOR, "too many failed"))
@@ -296,9 +296,9 @@ def test_cause_appears_on_every_surface_and_its_command_works(world: World, code
     assert [obstacle.code for obstacle in app.releases.obstacles(replay)] == [*filter(None, [expected.obstacle])]
 
     customers_view = app.endpoints("acme").blockers(world.endpoint)
-    assert [entry.code for entry in customers_view] == [*filter(None, [expected.portal])]
+    assert [entry.code for entry in customers_view] == (expected.portal or "").split()
     if expected.portal not in (None, "disabled", "failing"):
-        assert customers_view[0].message in html.unescape(Visitor(app).get(f"/endpoints/{world.endpoint}").text)
+        assert customers_view[-1].message in html.unescape(Visitor(app).get(f"/endpoints/{world.endpoint}").text)
 
     command = shlex.split(re.findall(r"[:(] ?redrive ([^)]*)", headline.partition(" | ")[2])[-1])
     world.execute(command)

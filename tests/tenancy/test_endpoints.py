@@ -109,6 +109,7 @@ class Tenants:
             "disable": endpoint(),
             "enable": endpoint(),
             "resume": endpoint(),
+            "dismiss": endpoint(),
             "erase_payload": [{"event_id": target.event}, {"event_id": target.event_key}],
             "remove": endpoint(),
         }

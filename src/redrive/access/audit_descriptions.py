@@ -23,6 +23,7 @@ _TEMPLATES: Final = {
     "destination.disable": "disabled {}",
     "destination.remove": "removed {}",
     "endpoint.described": "changed the description of {}",
+    "endpoint.dismiss": "dismissed the missed events of {}",
     "endpoint.example": "sent an example event to {}",
     "endpoint.recover": "recovered the missed deliveries of {}",
     "endpoint.resend": "resent a delivery to {}",

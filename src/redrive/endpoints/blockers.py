@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.limits import Gate, GateKind
-from redrive.endpoints.missed_events import find_missed
+from redrive.endpoints.missed_events import count_missed
 from redrive.endpoints.store import StoredEndpoint
 from redrive.health.blockers.records import BlockerCode
 from redrive.health.blockers.survey import survey_health
@@ -12,7 +12,6 @@ from redrive.ledger.records import Count, Record
 from redrive.ledger.tx import Tx
 
 _MAX_BLOCKERS: Final = 10
-_MAX_MISSED: Final = 100
 _MESSAGES: Final = {
     BlockerCode.SEQUENCE_STOPPED: "An event has failed, and later events must follow it. Resume to send them in order.",
     BlockerCode.DISABLED: "The endpoint is disabled. Events are sent when you resume it.",
@@ -21,7 +20,8 @@ _MESSAGES: Final = {
     BlockerCode.FAILING: "Requests keep failing. Fix your server or its URL, then resume the endpoint.",
 }
 """The causes that the customer can act on. The others are the application's own business."""
-_MISSED: Final = "Failed events are not sent again automatically, so your data may be out of date. Resume to send them."
+_MISSED: Final = "Your data may be out of date. Resume to send the missed events now."
+_HELD: Final = "Our staff have put failed events on hold, and only they can release them. Contact support."
 _DELAYED: Final = "There is a delay on our side. You do not need to do anything."
 
 
@@ -30,7 +30,8 @@ class EndpointBlocker(Record):
     """A reason that an endpoint's events are not being delivered."""
 
     code: str
-    """``sequence_stopped``, ``disabled``, ``breaker_open``, ``throttled``, ``failing``, ``missed`` or ``delayed``."""
+    """``sequence_stopped``, ``disabled``, ``breaker_open``, ``throttled``, ``failing``, ``missed``, ``held`` or
+    ``delayed``."""
     message: str
     """The cause and its remedy, as sentences for the customer."""
     waiting: Count
@@ -45,6 +46,8 @@ def find_blockers(tx: Tx, now: int, endpoint: StoredEndpoint) -> list[EndpointBl
     report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint.id), limit=_MAX_BLOCKERS)
     blockers: list[EndpointBlocker] = []
     for blocker in report.blockers:
+        if blocker.code is BlockerCode.FAILING and endpoint.first_failure_at is None:
+            continue  # the failures precede a success or a new URL
         awaits_replay = blocker.code is BlockerCode.SEQUENCE_STOPPED and blocker.delivery is None
         if blocker.code in _MESSAGES and blocker.tenant == tenant and not awaits_replay:
             code, message = blocker.code.value, _MESSAGES[blocker.code]
@@ -54,9 +57,13 @@ def find_blockers(tx: Tx, now: int, endpoint: StoredEndpoint) -> list[EndpointBl
             continue
         head = blocker.delivery if blocker.code is BlockerCode.SEQUENCE_STOPPED else None
         blockers.append(EndpointBlocker(code=code, message=message, waiting=blocker.waiting, delivery_id=head))
-    if not blockers and endpoint.row.enabled and endpoint.first_failure_at is None:
-        missed = find_missed(tx, endpoint, _MAX_MISSED)
-        if missed.resumable:
-            count = Count(len(missed.resumable), more=missed.is_partial)
-            blockers.append(EndpointBlocker(code="missed", message=_MISSED, waiting=count, delivery_id=None))
+    missed = count_missed(tx, now, [endpoint])[endpoint.id]
+    is_blocked = any(listed.code == BlockerCode.SEQUENCE_STOPPED for listed in blockers)
+    is_working = endpoint.row.enabled and endpoint.first_failure_at is None and not is_blocked
+    if is_working and (missed.failed or missed.retrying):  # otherwise, the cause already asks for a resume
+        count = Count(missed.failed + missed.retrying, missed.more)
+        blockers.append(EndpointBlocker(code="missed", message=_MISSED, waiting=count, delivery_id=None))
+    if missed.held:
+        count = Count(missed.held, missed.more)
+        blockers.append(EndpointBlocker(code="held", message=_HELD, waiting=count, delivery_id=None))
     return blockers

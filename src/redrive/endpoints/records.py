@@ -1,5 +1,7 @@
 """Endpoints, deliveries and attempts as a customer sees them. Fields named ``..._at`` are Unix microseconds."""
 
+import enum
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -44,6 +46,49 @@ _EXPIRED: Final = (Category.AGE, Category.DESTINATION_DISABLED)
 _NOT_ERRORS: Final = (None, Category.DESTINATION_DISABLED, Category.THROTTLED)
 
 
+class SendObstacle(enum.StrEnum):
+    """The reason that a customer's request does not send an event."""
+
+    HELD = "held"
+    """Staff have put the event on hold, or have halted its replay. Only they can release it."""
+    STAFF_SENDING = "staff_sending"
+    """A running replay will send the event."""
+    BLOCKED = "blocked"
+    """An earlier event of its sequence has failed or is on hold."""
+    QUEUED = "queued"
+    """The event is already due, or scheduled by an earlier request."""
+    CORRECTED = "corrected"
+    """Staff have replaced the event with a correction."""
+    CLOSED = "closed"
+    """The event is older than ``recover_window``, or was erased, or staff have closed it."""
+    UNSUBSCRIBED = "unsubscribed"
+    """The endpoint no longer subscribes to the event's type."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndpointWait(Record):
+    """The reason that an endpoint gets no requests for now, even for events that are due."""
+
+    code: str
+    """``throttled`` for the receiver's Retry-After, or ``paused`` for a pause on the application's side."""
+    until_at: int | None
+    """End of the Retry-After. None for a pause."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissedCounts(Record):
+    """The events that an endpoint has missed, and that were not dismissed."""
+
+    failed: int
+    """Number of failed events that ``resume`` sends."""
+    retrying: int
+    """Number of events that await a retry, which ``resume`` moves forward."""
+    held: int
+    """Number of failed events that only staff can release."""
+    more: bool
+    """Whether the numbers are lower bounds."""
+
+
 @dataclass(frozen=True, slots=True)
 class Endpoint(Record):
     """A URL at which a customer receives webhooks."""
@@ -80,6 +125,8 @@ class Endpoint(Record):
     """The channels to which the endpoint is restricted. Empty means all events."""
     etag: str = ""
     """Version of the endpoint's settings and secrets. Its status is not part of it."""
+    missed: MissedCounts | None = field(default=None, compare=False)
+    """The missed events, in the results of ``list`` and ``get`` only."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +156,12 @@ class EndpointDelivery(Record):
     """Version of the payload's format, if the event has one."""
     failure: str | None = None
     """The kind of the last failure: ``rejected``, ``no_response``, ``not_sent`` or ``expired``."""
+    obstacle: SendObstacle | None = None
+    """The reason that this failed or pending delivery is out of the customer's hands, if it is."""
+    corrected_by: str | None = None
+    """ID of the delivery that replaces this failed one with a corrected payload."""
+    wait: EndpointWait | None = None
+    """The pause or Retry-After that delays this pending delivery."""
 
     @classmethod
     def of(
@@ -210,6 +263,10 @@ class RecoveryResult(Record):
     """Number of failed deliveries that will be sent again."""
     more: bool
     """Whether further deliveries remain. Call ``recover`` again to schedule them after these."""
+    left_out: Mapping[str, int] = field(default_factory=dict)
+    """Number of the period's other failed and pending deliveries, by ``SendObstacle``. The oldest 10,000 count."""
+    wait: EndpointWait | None = None
+    """The pause or Retry-After that delays the scheduled deliveries."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -222,3 +279,7 @@ class ResumeResult(Record):
     """Number of pending deliveries that were scheduled with them."""
     superseded: int
     """Number of failed deliveries that were left out, because a later event of their sequence has been delivered."""
+    left_out: Mapping[str, int] = field(default_factory=dict)
+    """Number of the other missed and waiting deliveries, by ``SendObstacle``."""
+    wait: EndpointWait | None = None
+    """The pause or Retry-After that delays the scheduled deliveries."""

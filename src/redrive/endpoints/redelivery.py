@@ -6,6 +6,7 @@ limit bounds the calls, so they need no plan or approval. Only jobs and hooks ha
 
 import json
 import logging
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final, NamedTuple
@@ -14,14 +15,14 @@ from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
-from redrive.domain.release import ReplayState
-from redrive.endpoints.records import RecoveryResult
+from redrive.endpoints.obstacles import find_blocked, find_staff_claims, find_stopped, find_wait
+from redrive.endpoints.records import RecoveryResult, SendObstacle
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import event_copies, reservations
 from redrive.ledger.lifecycle.dead_letters import requeue
-from redrive.ledger.lifecycle.eligibility import find_held, skip_reasons
+from redrive.ledger.lifecycle.eligibility import skip_reasons
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.lifecycle.transitions import erase_excerpts, record_transitions
@@ -30,7 +31,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.replay_plans import dead_letter_states, other_replays
+from redrive.ledger.tables.replay_plans import dead_letter_states
 from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
 from redrive.operations.dead_letters.service import DISCARDED, close_dead_letters
@@ -47,6 +48,11 @@ _RESENT: Final = "resent through the endpoints API"
 _UNSUBSCRIBED: Final = "unsubscribed"
 _RECOVERED: Final = "recovered through the endpoints API"
 _END_OF_TIME: Final = 2**63 - 1
+_REFUSALS: Final = {
+    SendObstacle.HELD: "the event is on hold, and only our staff can release it; contact support",
+    SendObstacle.CORRECTED: "our staff have replaced the event with a correction; resend the correction instead",
+    SendObstacle.CLOSED: "the event is too old or was closed by our staff; contact support if you need its data",
+}
 _log = logging.getLogger("redrive.endpoints")
 
 
@@ -147,12 +153,11 @@ def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
     tx.run(sql("breaker_end_cooldown"), (endpoint.id, now))
 
 
-def _check_not_stopped(tx: Tx, now: int, seq: int) -> None:
-    """Raise :class:`Conflict` if a dead letter was on hold, or is waiting in a halted replay."""
-    if find_held(tx, [seq]):
-        raise Conflict("the delivery is on hold, and cannot be resent", param="delivery")
-    if any(state == ReplayState.HALTED for _, _, state in other_replays(tx, now, 0, [seq])):
-        raise Conflict("the delivery is in a halted replay, which our staff must resume or cancel", param="delivery")
+def _check_not_stopped(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint) -> None:
+    """Raise :class:`Conflict` if a delivery is on hold, in a halted replay, corrected or closed."""
+    stopped = find_stopped(tx, now, [seq], endpoint.receives).get(seq)
+    if stopped is not None and stopped.obstacle in _REFUSALS:
+        raise Conflict(_REFUSALS[stopped.obstacle], param="delivery")
 
 
 def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, caller: str | None) -> DeliveryView:
@@ -176,7 +181,7 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, cal
             close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
         precede_newer(tx, now, [seq])
     elif dead_letter is not None:
-        _check_not_stopped(tx, now, seq)
+        _check_not_stopped(tx, now, seq, endpoint)
         check_renewable(tx, now, seq, view.id, caller)
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
@@ -184,9 +189,8 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, cal
         raise Conflict("the event is scheduled for a later time, and cannot be sent early", param="delivery")
     elif view.disposition == Disposition.WAITING.label and view.hold is None:
         reschedule(tx, now, {seq: min(now, view.available_at)}, actor=actor, reason=_RESENT)
-    elif view.disposition == Disposition.DEAD.label:
-        raise Conflict("the delivery is too old or was closed by our staff, and cannot be resent", param="delivery")
     elif view.disposition != Disposition.LEASED.label or view.cancel_requested:
+        _check_not_stopped(tx, now, seq, endpoint)
         state = "is on hold" if view.hold else "was cancelled"
         state = "is waiting for an earlier delivery" if view.hold == "blocked" else state
         raise Conflict(f"the delivery {state}, and cannot be resent", param="delivery")
@@ -220,7 +224,8 @@ def recover(
                     break
         return seqs, free_at
 
-    def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[int, int]:
+    def schedule(tx: Tx, now: int, slots: Mapping[int, int]) -> tuple[set[int], set[int]]:
+        """Return the pending deliveries and the failed ones that will now be sent."""
         check_enabled(find_endpoint(tx, endpoint.row.tenant, endpoint.id, lock=True))
         replayed = requeue_failed(tx, now, slots, caller)
         due_times = {
@@ -236,29 +241,57 @@ def recover(
         period = {"since": since} if until is None else {"since": since, "until": until}
         details = json.dumps({**counts, "selection": period})
         append_audit(tx, now, actor, "endpoint.recover", endpoint.id, None, None, details)
-        return counts["retried"], counts["replayed"]
+        blocked = find_blocked(tx, due_times.keys() | replayed)
+        return due_times.keys() - replayed - blocked, replayed - blocked
 
     selected, first_at = ledger.read_sync(select)
     if len(selected) > _BATCH_SIZE:
         reserve_positions(ledger, selected[:MAX_RECOVERED])
     batches = paced_batches(selected[:MAX_RECOVERED], first_at, interval_ns, _BATCH_SIZE)
-    counts = [ledger.transact_sync(partial(schedule, slots=slots), "operator") for slots in batches]
-    retried, replayed = map(sum, zip(*counts, strict=True))
-    return RecoveryResult(retried, replayed, len(selected) > MAX_RECOVERED)
+    results = [ledger.transact_sync(partial(schedule, slots=slots), "operator") for slots in batches]
+    retried = {seq for seqs, _ in results for seq in seqs}
+    replayed = {seq for _, seqs in results for seq in seqs}
+
+    def report(tx: Tx) -> RecoveryResult:
+        now = ledger.estimate()
+        left_out = _count_left_out(tx, now, endpoint, since, until, retried | replayed)
+        wait = find_wait(tx, now, endpoint.row.tenant, endpoint.id)
+        return RecoveryResult(len(retried), len(replayed), len(selected) > MAX_RECOVERED, left_out, wait)
+
+    return ledger.read_sync(report)
+
+
+def _count_left_out(
+    tx: Tx, now: int, endpoint: StoredEndpoint, since: int, until: int | None, sent: set[int]
+) -> dict[str, int]:
+    """Count a period's failed and pending deliveries, except those in ``sent``, by their obstacle."""
+    params = (endpoint.id, *_period(tx, since, until), now, MAX_RECOVERED)
+    rows = [row for row in tx.rows(sql("endpoint_undelivered"), params) if row[0] not in sent]
+    waiting = [seq for seq, is_waiting in rows if is_waiting]
+    obstacles = dict.fromkeys(waiting, SendObstacle.QUEUED)
+    obstacles |= dict.fromkeys(find_blocked(tx, waiting), SendObstacle.BLOCKED)
+    stopped = find_stopped(tx, now, [seq for seq, _ in rows], cache(endpoint.receives))
+    obstacles |= {seq: delivery.obstacle for seq, delivery in stopped.items()}
+    return dict(Counter(obstacle.value for obstacle in obstacles.values()))
+
+
+def _period(tx: Tx, since: int, until: int | None) -> tuple[int, int, int]:
+    """Return the seq after which a period's deliveries begin, and the period's start and end."""
+    prefer_index_scans(tx)
+    first_seq, _ = keys_between(tx, delivery.c.seq, delivery.c.first_queued_at, since, None)
+    return (first_seq or 0) - 1, since, _END_OF_TIME if until is None else until
 
 
 def _recovery_candidates(
     tx: Tx, endpoint_id: str, since: int, until: int | None, now: int, caller: str | None
 ) -> Iterator[RecoveryCandidate]:
     """Yield an endpoint's open dead letters and future retries that were published in a time range, oldest first."""
-    prefer_index_scans(tx)
-    first_seq, _ = keys_between(tx, delivery.c.seq, delivery.c.first_queued_at, since, None)
-    after = (first_seq or 0) - 1
-    criteria = (since, _END_OF_TIME if until is None else until, now, ReasonCode.RECOVERED.value, 4 * _BATCH_SIZE)
+    after, start, end = _period(tx, since, until)
+    criteria = (start, end, now, ReasonCode.RECOVERED.value, 4 * _BATCH_SIZE)
     while rows := tx.rows(sql("endpoint_recoverable"), (endpoint_id, after, *criteria)):
         # Without this, exhausted or held deliveries could fill every call, which would never reach the others.
         seqs = [row[0] for row in rows]
-        skipped = _skip_exhausted(tx, now, seqs, caller) | find_held(tx, seqs)
+        skipped = _skip_exhausted(tx, now, seqs, caller) | find_staff_claims(tx, now, seqs).keys()
         yield from (RecoveryCandidate._make(row) for row in rows if row[0] not in skipped)
         after = rows[-1][0]
 

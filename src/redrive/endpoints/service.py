@@ -1,5 +1,6 @@
 """``app.endpoints(tenant)``: everything that a customer can do with its webhooks."""
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
@@ -19,12 +20,13 @@ from redrive.domain.values import check_label, duration_us, long_duration_us
 from redrive.endpoints import inputs, redelivery, resuming, store
 from redrive.endpoints.deliveries import EndpointDeliveries
 from redrive.endpoints.inputs import EndpointUrl
+from redrive.endpoints.missed_events import DISMISSED, count_missed, find_missed
 from redrive.endpoints.records import Endpoint, ResumeResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint
 from redrive.errors import Forbidden, InvalidInput, QuotaExceeded
 from redrive.ledger.limits import destination_state
 from redrive.ledger.limits.destination_state import DISABLED_MANUALLY
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx
@@ -140,13 +142,12 @@ class Endpoints(EndpointDeliveries):
     @_manages_endpoints(declaration.get("/endpoints", "list_endpoints"), read_only=True)
     def list(self, *, actor: str = "library") -> Sequence[Endpoint]:
         """Return the tenant's endpoints, oldest first."""
-        endpoints = self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant, with_blocker=True))
-        return [self._record(stored) for stored in endpoints]
+        return self._read_records(actor, lambda tx: store.list_endpoints(tx, self.tenant, with_blocker=True))
 
     @_manages_endpoints(declaration.get("/endpoints/{endpoint}", "show_endpoint"), read_only=True)
     def get(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Return one endpoint."""
-        return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint, with_blocker=True)))
+        return self._read_records(actor, lambda tx: [find_endpoint(tx, self.tenant, endpoint, with_blocker=True)])[0]
 
     @_manages_endpoints(patch("/endpoints/{endpoint}", "update_endpoint", idempotent=True))
     def update(
@@ -204,6 +205,9 @@ class Endpoints(EndpointDeliveries):
                 signatures=own_signatures or current.settings.signatures,
             )
             if (settings.url, settings.headers) != (current.settings.url, own_headers(current.settings)):
+                pace = self._template(tx).recover_pace
+                assert isinstance(pace, Rate)
+                resuming.order_before_release(tx, now, current, pace.interval_ns, actor)
                 bump_revision(tx)  # before the circuit breaker, the lock order of enabling and disabling
                 destination_state.close_breaker(tx, now, current.id)
             if settings.url != current.settings.url:  # the previous server's Retry-After no longer applies
@@ -274,6 +278,25 @@ class Endpoints(EndpointDeliveries):
         else:
             self._set_enabled(stored.id, True, actor, self._write)
         return result
+
+    @_manages_endpoints(
+        post("/endpoints/{endpoint}/dismiss", "dismiss_endpoint_failures", wrapper="EndpointDismissal.dismissed")
+    )
+    def dismiss(self, endpoint: str | Endpoint, *, actor: str = "library") -> int:
+        """Stop reporting an endpoint's failed events as missed, and return their number.
+
+        Nothing is deleted: ``resume`` skips the events, but ``recover`` and ``resend`` still send them. An event that
+        blocks its sequence is never dismissed.
+        """
+
+        def write(tx: Tx, now: int) -> int:
+            stored = find_endpoint(tx, self.tenant, endpoint, lock=True)
+            missed = find_missed(tx, now, [stored])[stored.id]
+            count = sum(not event.stops_sequence for event in missed.resumable) + missed.left_out.total()
+            append_audit(tx, now, actor, DISMISSED, stored.id, None, None, json.dumps({"dismissed": count}))
+            return count
+
+        return self._change(actor, write)
 
     @_manages_endpoints(post("/endpoints/{endpoint}/remove", "remove_endpoint", wrapper="EndpointRemoval.removed"))
     def remove(self, endpoint: str | Endpoint, *, seen: Endpoint | ETag | None = None, actor: str = "library") -> None:
@@ -450,6 +473,16 @@ class Endpoints(EndpointDeliveries):
 
     def _secrets(self, tx: Tx, endpoint: StoredEndpoint) -> StoredSecrets:
         return StoredSecrets.load(tx, self._config.signing.keys, self.tenant, endpoint.id)
+
+    def _read_records(self, actor: str, find: Callable[[Tx], Sequence[StoredEndpoint]]) -> Sequence[Endpoint]:
+        """Return the endpoints that ``find`` reads, with their missed events."""
+
+        def query(tx: Tx) -> Sequence[Endpoint]:
+            endpoints = find(tx)
+            counts = count_missed(tx, ledger_now(tx, self._ledger.estimate()), endpoints)
+            return [replace(self._record(stored), missed=counts[stored.id]) for stored in endpoints]
+
+        return self._read(actor, query)
 
     def _record(self, endpoint: StoredEndpoint, secret: str | None = None) -> Endpoint:
         return endpoint.record(self._ledger.estimate(), self._config.signing.schemes, secret)

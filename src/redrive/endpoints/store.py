@@ -3,7 +3,9 @@
 import hashlib
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache
 from typing import Final, NamedTuple
 
 from redrive.domain import limits
@@ -13,11 +15,12 @@ from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.etags import etag_of
 from redrive.domain.event_filter import matches_any
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, is_id, to_text
+from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, from_text, is_id, to_text
 from redrive.domain.limits import Rate
 from redrive.domain.ordering import sequence_id
 from redrive.domain.values import check_label
 from redrive.endpoints.inputs import EndpointUrl, display_url
+from redrive.endpoints.obstacles import find_stopped, find_wait
 from redrive.endpoints.records import Endpoint, EndpointDelivery
 from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
 from redrive.ledger.queries import timeline
@@ -233,13 +236,30 @@ def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> t
 
 
 def delivery_records(tx: Tx, now: int, views: Sequence[DeliveryView]) -> tuple[EndpointDelivery, ...]:
-    """Return one endpoint's deliveries as the customer sees them, with any wait that its responses have caused."""
+    """Return one endpoint's deliveries as the customer sees them, with the reasons that they are not being sent."""
     rows = tx.rows(sql("endpoint_blocked_until"), (views[0].destination,)) if views else []
     blockers = _find_failed_heads(tx, views)
-    return tuple(
+    records = [
         EndpointDelivery.of(view, rows[0][0] if rows else 0, blockers.get(view.id), is_delayed=view.is_delayed(now))
         for view in views
-    )
+    ]
+    return tuple(_add_obstacles(tx, now, views[0].tenant, records)) if views else ()
+
+
+def _add_obstacles(tx: Tx, now: int, tenant: str, records: list[EndpointDelivery]) -> Iterator[EndpointDelivery]:
+    raw_ids = b"".join(from_text("dlv", record.id) for record in records if record.status in ("failed", "pending"))
+    if not raw_ids:
+        yield from records
+        return
+    endpoint = find_endpoint(tx, tenant, records[0].endpoint_id)
+    seqs = [seq for (seq,) in tx.rows(sql("identities_among"), (raw_ids,))]
+    stopped = {delivery.id: delivery for delivery in find_stopped(tx, now, seqs, cache(endpoint.receives)).values()}
+    wait = find_wait(tx, now, tenant, endpoint.id)
+    for record in records:
+        if record.id in stopped:
+            yield replace(record, obstacle=stopped[record.id].obstacle, corrected_by=stopped[record.id].corrected_by)
+        else:
+            yield replace(record, wait=wait) if record.status == "pending" else record
 
 
 def _find_failed_heads(tx: Tx, views: Sequence[DeliveryView]) -> dict[str, str]:

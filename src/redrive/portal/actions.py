@@ -2,8 +2,9 @@
 
 from starlette.responses import Response
 
+from redrive.endpoints.records import EndpointDelivery, SendObstacle
 from redrive.errors import InvalidInput
-from redrive.portal import pages
+from redrive.portal import pages, reports
 from redrive.portal.context import CustomerContext
 from redrive.portal.forms import EndpointForm, read_etag, read_overlap, read_since
 
@@ -25,7 +26,6 @@ def create(context: CustomerContext) -> Response:
 def update(context: CustomerContext) -> Response:
     """Change an endpoint's URL, description and subscriptions."""
     fields = EndpointForm.read(context.form)
-    was_failing = context.endpoints.get(context.endpoint_id, actor=context.actor).status == "failing"
     context.endpoints.update(
         context.endpoint_id,
         url=fields.url,
@@ -35,7 +35,7 @@ def update(context: CustomerContext) -> Response:
         seen=read_etag(context.form),
         actor=context.actor,
     )
-    return _to_endpoint(context, "updated-failing" if was_failing else "updated")
+    return _to_endpoint(context, "updated")
 
 
 def disable(context: CustomerContext) -> Response:
@@ -47,9 +47,14 @@ def disable(context: CustomerContext) -> Response:
 def resume(context: CustomerContext) -> Response:
     """Send an endpoint's missed events, and then its newer ones."""
     result = context.endpoints.resume(context.endpoint_id, actor=context.actor)
-    if result.superseded:
-        return _to_endpoint(context, "resumed-part", result.superseded)
-    return _to_endpoint(context, "resumed")
+    counts = {"sent": result.replayed + result.rescheduled, "superseded": result.superseded, **result.left_out}
+    return _to_endpoint(context, "resumed", reports.encode(counts, result.wait))
+
+
+def dismiss(context: CustomerContext) -> Response:
+    """Stop reporting an endpoint's failed events as missed."""
+    count = context.endpoints.dismiss(context.endpoint_id, actor=context.actor)
+    return _to_endpoint(context, "dismissed", reports.encode({"dismissed": count}))
 
 
 def remove(context: CustomerContext) -> Response:
@@ -92,19 +97,20 @@ def send_example(context: CustomerContext) -> Response:
     """Send an example event, and show its delivery."""
     event_type = context.form.get("event_type", "").strip() or None
     delivery = context.endpoints.send_example(context.endpoint_id, event_type, actor=context.actor)
-    return context.redirect(f"/deliveries/{delivery.id}", done="example")
+    return _to_queued_delivery(context, "example", delivery)
 
 
 def recover(context: CustomerContext) -> Response:
     """Send an endpoint's missed events again."""
     result = context.endpoints.recover(context.endpoint_id, since=read_since(context.form), actor=context.actor)
-    return _to_endpoint(context, "recovered-part" if result.more else "recovered", result.retried + result.replayed)
+    counts = {"sent": result.retried + result.replayed, "more": result.more, **result.left_out}
+    return _to_endpoint(context, "recovered", reports.encode(counts, result.wait))
 
 
 def resend(context: CustomerContext) -> Response:
     """Send a delivery again, and show it or its copy."""
     delivery = context.endpoints.resend(context.delivery_id, actor=context.actor)
-    return context.redirect(f"/deliveries/{delivery.id}", done="resent")
+    return _to_queued_delivery(context, "resent", delivery)
 
 
 def erase_payload(context: CustomerContext) -> Response:
@@ -120,5 +126,11 @@ def _other_headers(context: CustomerContext, name: str) -> dict[str, str | None]
     return {other: None for other in endpoint.header_names if other.lower() != name.lower()}
 
 
-def _to_endpoint(context: CustomerContext, done: str, count: int | None = None) -> Response:
-    return context.redirect(f"/endpoints/{context.endpoint_id}", done=done, count=count)
+def _to_endpoint(context: CustomerContext, done: str, report: str | None = None) -> Response:
+    return context.redirect(f"/endpoints/{context.endpoint_id}", done=done, report=report or None)
+
+
+def _to_queued_delivery(context: CustomerContext, done: str, delivery: EndpointDelivery) -> Response:
+    outcome = SendObstacle.BLOCKED if delivery.blocked_by else delivery.obstacle or "sent"
+    report = reports.encode({outcome: 1}, delivery.wait)
+    return context.redirect(f"/deliveries/{delivery.id}", done=done, report=report)

@@ -81,6 +81,7 @@ VIEWS: Final[Mapping[str, View]] = {
     f"{_ENDPOINT}/edit": View(pages.show_endpoint, actions.update, "edit", _ENDPOINT_FIELDS),
     f"{_ENDPOINT}/disable": View(pages.show_endpoint, actions.disable, "disable"),
     f"{_ENDPOINT}/resume": View(pages.show_endpoint, actions.resume),
+    f"{_ENDPOINT}/dismiss": View(pages.show_endpoint, actions.dismiss),
     f"{_ENDPOINT}/remove": View(pages.show_endpoint, actions.remove, "remove"),
     f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret, shows_secret=True),
     f"{_ENDPOINT}/rotate": View(pages.show_endpoint, actions.rotate_secret, "rotate", ("overlap",)),

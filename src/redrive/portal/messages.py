@@ -1,12 +1,13 @@
 """Text for customers: confirmations, error pages, and the library's errors rewritten as sentences."""
 
 import math
-import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from redrive.errors import RateLimited, RedriveError
+from redrive.errors import InvalidInput, RateLimited, RedriveError
+from redrive.portal import reports
 from redrive.portal.formatting import count_of
+from redrive.portal.reports import Confirmation
 
 
 class ErrorPage(NamedTuple):
@@ -60,57 +61,43 @@ STALE_FORM: Final = (
 _CONFIRMATIONS: Final = {
     "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",
     "updated": "Your changes were saved.",
-    "updated-failing": "Your changes were saved. If they fix the endpoint, resume it next.",
-    "resumed": "The endpoint was resumed. Missed and waiting events are being sent, oldest first.",
     "disabled": "The endpoint was disabled.",
     "removed": "The endpoint was removed.",
     "rotated": "The signing secret was rotated. Reveal the new secret, and update your server.",
     "header-saved": "The header was saved.",
     "header-removed": "The header was removed.",
-    "example": "The example was queued for sending.",
-    "resent": "The event was queued for sending again.",
     "erased": "The payload was erased.",
 }
-_REWRITES: Final = (
-    (r"^plain http.*", "the URL must start with https://"),
-    (r"^the URL( is empty| is not of the form|'s scheme).*", "enter a full URL, such as https://example.com/webhooks"),
-    (r"^(\S+) is not a public address", r"the host \1 is not a public address"),
-    (r"^description ", "the description "),
-    (r"^event_types ", "an event type "),
-    (r"^channels ", "a channel "),
-    (r"an event filter", "a pattern"),
-    (r" or a lone surrogate", ""),
-)
-_INTERNAL_TERM: Final = re.compile(
-    r"(?<![\w.-])(redrive|ledger|tenant|destination|dead.letter|lease|worker|ssrf|replay|sweep)(s|ed)?(?![\w.-])",
-    re.IGNORECASE,
-)
-"""Matches whole words only, because a customer's host name or event type may contain one."""
+_SUBJECTS: Final = {
+    "description": "the description",
+    "event_type": "the event type",
+    "event_types": "an event type",
+    "channels": "a channel",
+}
+"""The customer's words for the arguments whose names begin an error's message."""
+_URL_EXAMPLE: Final = "a full URL looks like https://example.com/webhooks"
 
 
-def confirmation(query: Mapping[str, str]) -> str | None:
+def confirmation(query: Mapping[str, str]) -> Confirmation | None:
     """Return the confirmation that a redirect names in its query. The URL never supplies the text itself."""
-    done, count = query.get("done", ""), query.get("count", "")
-    if done not in ("recovered", "recovered-part", "resumed-part") or not re.fullmatch(r"[0-9]{1,9}", count):
-        return _CONFIRMATIONS.get(done)
-    if done == "resumed-part":
-        left_out = count_of(int(count), "failed event")
-        return f"{_CONFIRMATIONS['resumed']} This leaves out {left_out}, because your server already has newer data."
-    remainder = " More remain. Repeat this to send them too." if done == "recovered-part" else ""
-    if int(count) == 0 and not remainder:
-        return "There are no missed events in that period."
-    return f"Sending {count_of(int(count), 'missed event')} again.{remainder}"
+    done = query.get("done", "")
+    if done in reports.ACTIONS:
+        return reports.describe(done, query.get("report", ""))
+    return Confirmation(_CONFIRMATIONS[done]) if done in _CONFIRMATIONS else None
 
 
 def explain(error: RedriveError) -> str:
-    """Return an error as sentences for a customer. Its hint is for developers, and is never included."""
+    """Return an error as sentences for a customer.
+
+    ``app.endpoints(tenant)`` writes its messages for customers. A hint is for developers, and is never included.
+    """
     if isinstance(error, RateLimited):
         wait_s = math.ceil(error.retry_after_s or 60)
         wait = count_of(wait_s, "second") if wait_s < 60 else count_of(math.ceil(wait_s / 60), "minute")
-        return f"There have been too many requests. Try again in {wait}."
+        return f"Nothing was changed, because your account has made too many requests like this. Try again in {wait}."
     text = error.message
-    for pattern, replacement in _REWRITES:
-        text = re.sub(pattern, replacement, text)
-    if _INTERNAL_TERM.search(text):
-        return "The request could not be completed. Check your input, or contact support."
+    if error.param in _SUBJECTS and text.startswith(f"{error.param} "):
+        text = _SUBJECTS[error.param] + text.removeprefix(error.param)
+    if error.param == "url" and error.code == InvalidInput.code:
+        text = f"{text}; {_URL_EXAMPLE}"
     return " ".join(f"{clause[:1].upper()}{clause[1:].removesuffix('.')}." for clause in text.split("; "))

@@ -103,7 +103,7 @@ def _not_public_error(target: ParsedUrl) -> ForbiddenAddress:
         "a private address must be in endpoint_allowed_private; even in a listed network, "
         "the address and port of an internal destination are refused, so use another address or port"
     )
-    return ForbiddenAddress(f"{target.host} is not a public address", param="url", hint=hint)
+    return ForbiddenAddress(f"the host {target.host} is not a public address", param="url", hint=hint)
 
 
 def _canonical(address: IPAddress) -> IPAddress:

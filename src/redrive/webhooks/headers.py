@@ -110,7 +110,7 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]], *, lit
         total += len(name) + len(value)
         valid_headers.append((str(name), str(value)))
         if len(valid_headers) > MAX_HEADERS:
-            raise _invalid_header_error(f"a destination cannot have more than {MAX_HEADERS} headers")
+            raise _invalid_header_error(f"there cannot be more than {MAX_HEADERS} headers")
     if total > MAX_TOTAL:
         raise _invalid_header_error(f"the headers are longer than {MAX_TOTAL} characters in total")
     return tuple(valid_headers)

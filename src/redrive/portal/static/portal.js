@@ -73,7 +73,7 @@ addEventListener("pageshow", (event) => event.persisted && location.reload());
 // A reload should not repeat the confirmation.
 const address = new URL(location);
 if (address.searchParams.has("done")) {
-  for (const name of ["done", "count"]) address.searchParams.delete(name);
+  for (const name of ["done", "report"]) address.searchParams.delete(name);
   history.replaceState(null, "", address);
 }
 enhance(document);
