@@ -94,12 +94,10 @@ def test_list_counts_each_endpoints_events_with_the_same_statements(saas, monkey
 
 @pytest.mark.full_except("sqlite")
 def test_new_url_gets_the_events_behind_an_open_breaker_oldest_first(saas):
-    endpoint = create(saas, delays=["5h"])
-    delivery_ids = []
-    while "breaker_open" not in [blocker.code for blocker in saas.acme.blockers(endpoint)]:
-        delivery_ids += fail(saas, 5)
-        assert len(delivery_ids) < 100
-    saas.configure(policy={"delays": ["5h"]}, recover_pace="1/m")
+    endpoint = create(saas, base="2h", floor="2h", cap="5h")
+    delivery_ids = fail(saas, 40)
+    assert "breaker_open" in [blocker.code for blocker in saas.acme.blockers(endpoint)]
+    saas.configure(recover_pace="1/m")
     saas.acme.update(endpoint, url=saas.hooks.url("/new"))
     saas.work(after=1)
     assert saas.received() == delivery_ids[:1]

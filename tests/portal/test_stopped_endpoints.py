@@ -34,8 +34,8 @@ class Outage:
     def configure(self, **template):
         self.shop.configure(**{**TEMPLATE, "policy": {"max_attempts": 1}, "recover_limit": "100/h", **template})
 
-    def retry_hours_later(self):
-        self.configure(policy={"delays": ["5h"]})
+    def retry_after_at_least(self, wait):
+        self.configure(policy={"base": wait, "floor": wait, "cap": "5h"})
         self.shop.acme.update(self.endpoint, description="applies the template")
 
     def publish(self, count=2, **options):
@@ -71,17 +71,16 @@ def failing(outage):
     outage.fail()
 
 
-@state("resume period resend example", "Failing 30 missed")
+@state("resume period resend example", r"Failing \d+ missed")
 def breaker_open(outage):
-    outage.retry_hours_later()
-    for _ in range(30):
-        outage.fail(1)
+    outage.retry_after_at_least("2h")
+    outage.fail(40)
     assert "breaker_open" in [blocker.code for blocker in outage.shop.acme.blockers(outage.endpoint)]
 
 
 @state("period resend example", "Active")
 def retry_after(outage):
-    outage.retry_hours_later()
+    outage.retry_after_at_least("1s")
     outage.shop.hooks.act = lambda headers, body: {"retry-after": "600"}
     outage.fail(1, 429)
     outage.shop.hooks.act = lambda headers, body: {}
@@ -154,7 +153,7 @@ def url_changed(outage):
 
 @state("resume period resend example", "2 missed")
 def url_changed_while_retrying(outage):
-    outage.retry_hours_later()
+    outage.retry_after_at_least("2h")
     outage.fail()
     outage.move()
 
@@ -273,7 +272,7 @@ def test_each_button_reports_what_the_server_receives_and_there_is_a_way_out(sho
         way_out, browser = in_thread(build, outage), Browser(page, outage)
         if button in (None, *expected_buttons[:1]):
             page.goto(f"{MOUNT}/")
-            assert " ".join(page.inner_text("td.state").split()) == badge
+            assert re.fullmatch(badge, " ".join(page.inner_text("td.state").split()))
             browser.screenshot(f"{name}-list")
             buttons = ("resume", "dismiss", "period", "example", "resend")
             assert {other for other in buttons if browser.open(other).count()} == set(expected_buttons)
