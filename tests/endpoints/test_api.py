@@ -76,7 +76,8 @@ def test_customer_manages_an_endpoint_over_http(saas):
     saas.work()
     ((_, headers, body),) = saas.hooks.seen
     assert (Webhook(endpoint["secret"]).verify(body, headers), headers["x-api-key"]) == ({"order": 1}, "planted")
-    assert customer.get("/endpoints")["items"] == [customer.get(path)] == [{**endpoint, "secret": None}]
+    listed = {**endpoint, "secret": None, "missed": {"failed": 0, "retrying": 0, "held": 0, "more": False}}
+    assert customer.get("/endpoints")["items"] == [customer.get(path)] == [listed]
     changed = customer.ask("PATCH", path, json={"description": "CRM", "headers": {"X-Api-Key": None}}).json()
     assert (changed["description"], changed["header_names"]) == ("CRM", ["X-Api-Key"])
     (delivery,) = customer.get(f"{path}/deliveries", status=200)["items"]

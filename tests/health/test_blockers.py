@@ -215,13 +215,13 @@ def ask_us_to_wait(world):
     world.app.ledger.transact_sync(lambda tx, now: limit_scopes.block(tx, now, gate, now + HOUR, "http_429"))
 
 
-@case("failing", "incident", 6, None, "failing", clears=False)
+@case("failing", "incident", 6, None, "failing missed", clears=False)
 def fail_every_request(world):
     world.publish(3)
     world.attempt(BUSY, 6)
 
 
-@case("slowed", "warning", 3, None, None, clears=False)
+@case("slowed", "warning", 3, None, "missed", clears=False)
 def slow_the_tenant(world):
     world.attempt(BUSY, 3)
     world.app.ledger.transact_sync(
@@ -297,7 +297,7 @@ def test_cause_appears_on_every_surface_and_its_command_works(world: World, code
 
     customers_view = app.endpoints("acme").blockers(world.endpoint)
     assert [entry.code for entry in customers_view] == (expected.portal or "").split()
-    if expected.portal not in (None, "disabled", "failing"):
+    if expected.portal not in (None, "disabled"):
         assert customers_view[-1].message in html.unescape(Visitor(app).get(f"/endpoints/{world.endpoint}").text)
 
     command = shlex.split(re.findall(r"[:(] ?redrive ([^)]*)", headline.partition(" | ")[2])[-1])

@@ -74,7 +74,7 @@ def failing(outage):
 @state("resume period resend example", r"Failing \d+ missed")
 def breaker_open(outage):
     outage.retry_after_at_least("2h")
-    outage.fail(40)
+    outage.fail(55)
     assert "breaker_open" in [blocker.code for blocker in outage.shop.acme.blockers(outage.endpoint)]
 
 
@@ -221,8 +221,8 @@ def in_thread(call, *arguments):
         return executor.submit(call, *arguments).result()
 
 
-def number_after(words, message):
-    match = re.search(rf"{words} (\d+) event", message)
+def number_in(message, pattern):
+    match = re.search(pattern, message)
     return int(match[1]) if match else 0
 
 
@@ -250,14 +250,14 @@ def page(chromium, shop):
 
 def check_message(browser, button, message):
     """Assert that a button's message describes what the server then receives, and return that."""
-    received, sending = browser.receive(), number_after("Sending", message)
+    received, sending = browser.receive(), number_in(message, r"Sending (\d+)")
     if not sending:
         assert received == [], message
         assert re.search(r"Contact support|Nothing is sent before|Try again in|still use Resend", message), message
     elif button in ("resend", "example"):  # its success also releases the events that it was stopping
         assert re.search(r"dlv_\w+", browser.page.url)[0] in received, message
     else:
-        assert len(received) == sending + number_after("Already in the queue:", message), message
+        assert len(received) == sending + number_in(message, r"(\d+) events? \w+ already in the queue"), message
     return received
 
 
@@ -306,7 +306,7 @@ def test_corrected_event_leads_to_its_correction(shop, page):
     correction = shop.app.correct(outage.missed[0], {"order": 0}, reason=STAFF_NOTE, allow_in_doubt=True)
     browser = Browser(page, outage)
     assert browser.receive() == [correction.id]
-    assert "replaced with a correction" in browser.press("period")
+    assert "1 event with a correction" in browser.press("period")
     assert page.locator(".badge").all_inner_texts() == ["Active", "Succeeded", "Corrected"]
     assert browser.open("resend").count() == 0
     browser.screenshot("corrected")

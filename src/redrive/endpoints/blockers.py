@@ -5,7 +5,7 @@ from typing import Final
 
 from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints.missed_events import count_missed
-from redrive.endpoints.store import StoredEndpoint
+from redrive.endpoints.store import StoredEndpoint, url_changed_at
 from redrive.health.blockers.records import BlockerCode
 from redrive.health.blockers.survey import survey_health
 from redrive.ledger.records import Count, Record
@@ -46,8 +46,9 @@ def find_blockers(tx: Tx, now: int, endpoint: StoredEndpoint) -> list[EndpointBl
     report = survey_health(tx, now, tenant=tenant, within=Gate(GateKind.DESTINATION, endpoint.id), limit=_MAX_BLOCKERS)
     blockers: list[EndpointBlocker] = []
     for blocker in report.blockers:
-        if blocker.code is BlockerCode.FAILING and endpoint.first_failure_at is None:
-            continue  # the failures precede a success or a new URL
+        may_be_outdated = blocker.code is BlockerCode.FAILING and endpoint.first_failure_at is None
+        if may_be_outdated and blocker.since_at <= url_changed_at(tx, endpoint.id):
+            continue  # only the previous URL has failed
         awaits_replay = blocker.code is BlockerCode.SEQUENCE_STOPPED and blocker.delivery is None
         if blocker.code in _MESSAGES and blocker.tenant == tenant and not awaits_replay:
             code, message = blocker.code.value, _MESSAGES[blocker.code]

@@ -259,7 +259,8 @@ class EndpointDeliveries(TenantService):
 
         A pending delivery's next attempt is moved forward, and a failed one gets three new attempts. Both keep their
         ID. One that has succeeded is copied with a new ID, so that the receiver does not ignore it as a duplicate.
-        One that is being sent is left to finish. A pause and the receiver's Retry-After still apply.
+        One that is being sent is left to finish. A pause and the receiver's Retry-After still apply, and the result's
+        ``wait`` names them.
 
         Raises:
             Conflict: The endpoint is disabled or has unsubscribed, or the delivery is on hold, in a halted replay,

@@ -1,4 +1,4 @@
-"""Text for customers: confirmations, error pages, and the library's errors rewritten as sentences."""
+"""Text for customers: confirmations, error pages, and the library's errors as sentences."""
 
 import math
 from collections.abc import Mapping

@@ -19,17 +19,15 @@ _NOTHING_TO_SEND: Final = {
     "recovered": "There are no missed events in that period.",
 }
 _LEFT_OUT: Final[Mapping[str, str]] = {
-    SendObstacle.HELD: "Not sent: {events} that our staff have put on hold. Contact support to have {them} released.",
+    SendObstacle.HELD: "Our staff have put {events} on hold. Contact support to have {them} released.",
     SendObstacle.STAFF_SENDING: "Our staff are already resending {events}.",
-    SendObstacle.BLOCKED: "Not sent: {events} waiting for an earlier event that has failed or is on hold.",
-    SendObstacle.QUEUED: "Already in the queue: {events}.",
-    SendObstacle.CORRECTED: "Not sent: {events} that our staff have replaced with a correction.",
-    SendObstacle.CLOSED: "Not sent: {events} that {are} too old, erased or closed by our staff. Contact support if "
-    "you need the data.",
-    SendObstacle.UNSUBSCRIBED: "Not sent: {events} of a type that the endpoint no longer listens to. Edit the "
-    "endpoint to receive {them}.",
-    "superseded": "Not sent: {events} for which your server already has newer data. To get {them} anyway, use Resend "
-    "by period.",
+    SendObstacle.BLOCKED: "{events} must wait for an earlier one that has failed or is on hold.",
+    SendObstacle.QUEUED: "{events} {are} already in the queue.",
+    SendObstacle.CORRECTED: "Our staff have replaced {events} with a correction.",
+    SendObstacle.CLOSED: "{events} {are} too old, erased or closed by our staff. Contact support if you need the data.",
+    SendObstacle.UNSUBSCRIBED: "The endpoint no longer listens to the type of {events}. Edit it to receive {them}.",
+    "superseded": "This leaves out {events}, because your server already has newer data. Resend by period sends {them} "
+    "anyway.",
 }
 _HARMLESS: Final = ("sent", "more", SendObstacle.QUEUED, SendObstacle.STAFF_SENDING)
 
