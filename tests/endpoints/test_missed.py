@@ -96,6 +96,9 @@ def test_list_counts_each_endpoints_events_with_the_same_statements(saas, monkey
 def test_new_url_gets_the_events_behind_an_open_breaker_oldest_first(saas):
     endpoint = create(saas, base="2h", floor="2h", cap="5h")
     delivery_ids = fail(saas, 55)
+    saas.clock.advance(3)  # the breaker waits for every worker's report
+    fail(saas, 1)
+    saas.publish()
     assert "breaker_open" in [blocker.code for blocker in saas.acme.blockers(endpoint)]
     saas.configure(recover_pace="1/m")
     saas.acme.update(endpoint, url=saas.hooks.url("/new"))

@@ -75,6 +75,9 @@ def failing(outage):
 def breaker_open(outage):
     outage.retry_after_at_least("2h")
     outage.fail(55)
+    outage.shop.clock.advance(3)  # the breaker waits for every worker's report
+    outage.fail(1)
+    outage.publish()
     assert "breaker_open" in [blocker.code for blocker in outage.shop.acme.blockers(outage.endpoint)]
 
 
