@@ -74,7 +74,6 @@ def _render_page(visit: UserContext, action: str, **variables: Any) -> Response:
         "bulk.html",
         "deliveries",
         "Bulk action",
-        state=action,
         action=action,
         query=_selection_query(visit),
         filters=filters.filter_params(visit),

@@ -106,7 +106,6 @@ def show(visit: UserContext) -> Response:
         "delivery.html",
         "deliveries",
         f"{view.event_type or view.handler} to {visit.destination_label(view.destination)}",
-        state=f"{view.disposition} {view.generation} {view.attempt} {view.hold} {view.cancel_requested}",
         view=view,
         ordering=ordering,
         sequence_receiver=sequence_receiver(view.handler, view.destination),

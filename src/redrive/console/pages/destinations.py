@@ -201,7 +201,6 @@ def show(visit: UserContext) -> Response:
         "destinations",
         visit.destination_label(health.destination),
         told=visit.pause_ids(health.destination),
-        state=f"{health.does.label} {last_test.at if last_test else ''}",
         one=health,
         failures=failures,
         failing_types=failing_types,

@@ -34,7 +34,6 @@ def list_handlers(visit: UserContext) -> Response:
         "handlers.html",
         "handlers",
         "Handlers",
-        state=str(bool(summaries)),
         handlers=[
             (summary, _STALLED if summary.is_stalled else _badge(summary, pauses.get(summary.name)))
             for summary in summaries
@@ -61,8 +60,6 @@ def show(visit: UserContext) -> Response:
         "handlers",
         f"Handler {detail.name}",
         told=[str(pause.number)] if pause else [],
-        state=f"{pause and pause.paused_at} {bool(detail.total.attempts)} {bool(detail.total.failed)} "
-        f"{sorted({stack.stalled for stack in stacks})}",
         stacks=stacks,
         stalled=is_stalled,
         handler=detail,

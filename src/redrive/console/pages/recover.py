@@ -167,7 +167,6 @@ def _render(visit: UserContext, step: str, **variables: Any) -> Response:
         "recover.html",
         "home",
         "Recover",
-        state=step,
         step=step,
         query=query,
         described_filters=_describe_filters(query),

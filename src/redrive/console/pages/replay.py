@@ -84,7 +84,6 @@ def show(visit: UserContext) -> Response:
         "replay-plan.html" if is_planned else "replay.html",
         "redrives",
         f"{visit.describe_destinations(view)}, {view.selected:,}",
-        state=f"{state} {view.approver} {bool(reasons)}",
         view=view,
         standing=state.value,
         progress=view.progress,

@@ -51,7 +51,6 @@ def list_replays(visit: UserContext) -> Response:
         "replays.html",
         "redrives",
         "Replays",
-        state=" ".join(view.state for view in replays),
         found=replays,
         title_text=", ".join(parts),
         just_halted=int(text) if (text := visit.param("halted") or "").isdecimal() and len(text) < 10 else None,

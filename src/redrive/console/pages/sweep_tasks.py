@@ -123,7 +123,7 @@ def follow(
 
 def render_pending(visit: UserContext, title: str, note: str = "Counting changes no rows.") -> Response:
     """Render the page that stands in for another until its task has finished."""
-    return visit.page("sweep-task.html", "sweeps", title, state="pending", note=note, failure=None)
+    return visit.page("sweep-task.html", "sweeps", title, note=note, failure=None)
 
 
 def render_unavailable(visit: UserContext, title: str, failure: RedriveError, command: str) -> Response:

@@ -341,7 +341,6 @@ def show(visit: UserContext) -> Response:
         "sweep.html",
         "sweeps",
         view.id,
-        state=f"{sweep_badge(view).word} {view.archive and bool(view.archive.records)} {unconfirmed}",
         unconfirmed=unconfirmed,
         counted_at=measurement.at,
         view=view,

@@ -57,7 +57,6 @@ def list_workers(visit: UserContext) -> Response:
         "workers.html",
         "workers",
         "Workers",
-        state=f"{len(workers)} {stalled and stalled.handler}",
         stalled=stalled,
         found=workers,
         headline=headline,
