@@ -157,6 +157,7 @@ class NewJob(_Body):
     timeout: Duration | None = None
     retry_on: Annotated[_Texts, AfterValidator(tuple)] | None = None
     metadata: Any = None
+    sensitive: bool = False
 
 
 class NewJobs(_Body):

@@ -336,6 +336,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         **_ordering_fields(spec.lock, spec.sequence, spec.on_dead),
         "priority": None if isinstance(spec.priority, UnsetPriority) else spec.priority,
         "pool": options.pool,
+        "sensitive": spec.sensitive or None,
         "retry_on": options.retry_on,
         "metadata": options.metadata and json.loads(options.metadata),
     }

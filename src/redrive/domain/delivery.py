@@ -150,6 +150,17 @@ class Lease(NamedTuple):
     options: str | None = None
     """The job's encoded options or the event's version, if any. See :mod:`redrive.domain.job_options`."""
 
+    @property
+    def is_sensitive(self) -> bool:
+        """Whether the payload was decrypted for this attempt, so that it must not be stored or logged."""
+        return isinstance(self, SensitiveLease)
+
+
+class SensitiveLease(Lease):
+    """A lease whose payload has been decrypted. A field would have to be returned by every claim."""
+
+    __slots__ = ()
+
 
 LeaseKey = tuple[int, int, int]
 lease_key: Final[Callable[[object], LeaseKey]] = attrgetter("seq", "fence", "started_at")

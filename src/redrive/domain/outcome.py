@@ -252,6 +252,7 @@ CONFIRMED = Outcome(OutcomeKind.DELIVERED, Category.CONFIRMED, flags=Flag.CONFIR
 CONFIRM_FAILED = Outcome(OutcomeKind.RETRYABLE, Category.CONFIRM_FAILED)
 """A confirm function returned None, raised or timed out."""
 OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
+UNDECODABLE = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 THROTTLED = Outcome(OutcomeKind.DEFERRED, Category.THROTTLED)
 """The destination was blocked or paused after the delivery was leased but before it started."""
 SUCCESS: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP)

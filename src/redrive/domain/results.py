@@ -1,10 +1,12 @@
 """The results, progress and checkpoints of jobs."""
 
+import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.domain.payload import canonical_json
+from redrive.domain.sensitive import ENCRYPTED_PREFIX, ENCRYPTED_RESULT
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 MAX_CHECKPOINT_BYTES: Final = 4096
@@ -30,6 +32,16 @@ def encode_result(value: object, max_bytes: int, to_plain: Callable[[Any], objec
     if len(body) > max_bytes:
         return EncodedResult(omitted=f"its {len(body):,} bytes exceed max_payload_bytes ({max_bytes:,})")
     return EncodedResult(body.decode())
+
+
+def decode_result(
+    stored: str | None, omitted: str | None, decrypt: Callable[[str], str | None] | None
+) -> tuple[Any, str | None]:
+    """Return a stored result's value, and the reason if it has none. ``decrypt`` returns None without the key."""
+    if stored is not None and stored.startswith(ENCRYPTED_PREFIX):
+        stored = None if decrypt is None else decrypt(stored)
+        omitted = ENCRYPTED_RESULT if stored is None else None
+    return None if stored is None else json.loads(stored), omitted
 
 
 @dataclass(frozen=True, slots=True)

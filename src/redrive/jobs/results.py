@@ -1,7 +1,6 @@
 """Reading and waiting for the results of jobs."""
 
 import asyncio
-import json
 import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
@@ -13,6 +12,8 @@ from typing import Any, Final
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text
+from redrive.domain.results import decode_result
+from redrive.domain.sensitive import ENCRYPTED_RESULT
 from redrive.domain.values import duration_us
 from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
 from redrive.ledger.base import Ledger
@@ -21,6 +22,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.shared_loop import run_in_shared_loop
+lazy from redrive.webhooks.payload_cipher import PayloadCipher
 
 _FIRST_POLL_S: Final = 0.005
 _MAX_POLL_S: Final = 0.5
@@ -54,12 +56,16 @@ def read_state(delivery_id: str, tx: Tx) -> str:
     return timeline.load_delivery(tx, _find_job(tx, delivery_id)[0]).disposition
 
 
-def read_result(tx: Tx, delivery_id: str) -> JobResult:
-    """Read a job's state and return value. Raises :class:`NotFound` if it does not exist or was deleted."""
+def read_result(tx: Tx, delivery_id: str, cipher: PayloadCipher | None = None) -> JobResult:
+    """Read a job's state and return value, which is omitted if it is sensitive and there is no ``cipher``.
+
+    Raises :class:`NotFound` if the job does not exist or was deleted.
+    """
     seq, _ = _find_job(tx, delivery_id)
-    state = timeline.load_delivery(tx, seq).disposition
+    view = timeline.load_delivery(tx, seq)
     value, omitted = next(iter(tx.rows(sql("result_find"), (seq,))), (None, None))
-    return JobResult(state, None if value is None else json.loads(value), omitted)
+    decrypt = None if cipher is None else partial(cipher.decrypt_result, view.tenant)
+    return JobResult(view.disposition, *decode_result(value, omitted, decrypt))
 
 
 class Results(ReportsWrongTypes):
@@ -68,6 +74,8 @@ class Results(ReportsWrongTypes):
     def __init__(self, ledger: Ledger, run_pending: Callable[[], Awaitable[None]] | None = None) -> None:
         self._ledger = ledger
         self._run_pending = run_pending  # set in a sandbox, which has no worker to wait for
+        self._cipher: PayloadCipher | None = None
+        """Decrypts the results of sensitive jobs."""
         self._block_on: Callable[[Coroutine[Any, Any, Any]], Any] | None = None
         """A sandbox's way to run jobs in the test's own thread and context."""
 
@@ -97,7 +105,7 @@ class Results(ReportsWrongTypes):
             if self._ledger.peek_sync(partial(_is_finished, delivery_id)):
                 break
             time.sleep(interval_s)
-        return self._ledger.read_sync(partial(_read_value, delivery_id))
+        return self._ledger.read_sync(partial(_read_value, delivery_id, self._cipher))
 
     async def wait_async(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
         """Wait for a job's result without blocking the event loop. See :meth:`wait`."""
@@ -108,7 +116,7 @@ class Results(ReportsWrongTypes):
                 await self._run_pending()
                 break
             await asyncio.sleep(interval_s)
-        return await self._ledger.read(partial(_read_value, delivery_id))
+        return await self._ledger.read(partial(_read_value, delivery_id, self._cipher))
 
 
 def _poll_intervals(timeout: float | timedelta | str | None) -> Iterator[float]:
@@ -125,9 +133,9 @@ def _is_finished(delivery_id: str, tx: Tx) -> bool:
     return state is None or state.terminal
 
 
-def _read_value(delivery_id: str, tx: Tx) -> Any:
+def _read_value(delivery_id: str, cipher: PayloadCipher | None, tx: Tx) -> Any:
     """Return a successful job's value, or raise the error that explains why there is none."""
-    result = read_result(tx, delivery_id)
+    result = read_result(tx, delivery_id, cipher)
     hint = f"for details, run: redrive why {delivery_id}"
     if result.state == "dead":
         view = timeline.load_delivery(tx, _find_job(tx, delivery_id)[0])
@@ -143,6 +151,8 @@ def _read_value(delivery_id: str, tx: Tx) -> Any:
     if result.state in ("waiting", "leased"):
         state = "running" if result.state == "leased" else "pending"
         raise ResultTimeout(f"timed out waiting for job {delivery_id}, which is still {state}", hint=hint)
+    if result.omitted == ENCRYPTED_RESULT:
+        raise ResultUnavailable(f"job {delivery_id} succeeded, but {ENCRYPTED_RESULT}")
     if result.omitted is not None:
         raise ResultUnavailable(
             f"job {delivery_id} succeeded, but its result was not stored: {result.omitted}",

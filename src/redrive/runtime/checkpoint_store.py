@@ -28,15 +28,15 @@ class LedgerCheckpoints:
 
     def load(self, lease: Lease) -> str:
         """Return a job's committed checkpoint."""
-        return self._app.ledger.lookup_sync(partial(_load, lease))
+        return self._app.ledger.lookup_sync(partial(self._load, lease))
 
     async def load_async(self, lease: Lease) -> str:
         """Run :meth:`load` without blocking the event loop."""
-        return await self._app.ledger.lookup(partial(_load, lease))
+        return await self._app.ledger.lookup(partial(self._load, lease))
 
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite:
         """Save a checkpoint in the transaction that an enqueue would use."""
-        ledger, operation = self._app.ledger, partial(_save, lease, value, initial)
+        ledger, operation = self._app.ledger, partial(self._save, lease, value, initial)
         if connection is None and (connection := self._app.current_transaction()) is None:
             return CheckpointWrite(ledger.transact_sync(operation, _WRITE_KIND), is_committed=True)
         return CheckpointWrite(ledger.run_in(connection, operation), is_committed=False)
@@ -45,8 +45,22 @@ class LedgerCheckpoints:
         """Run :meth:`save` without blocking the event loop."""
         if connection is None:
             return await self._app._call_in_thread(self.save, lease, value, initial, None)
-        is_accepted = await self._app.ledger.run_in_async(connection, partial(_save, lease, value, initial))
+        is_accepted = await self._app.ledger.run_in_async(connection, partial(self._save, lease, value, initial))
         return CheckpointWrite(is_accepted, is_committed=False)
+
+    def _load(self, lease: Lease, tx: Tx) -> str:
+        stored = _read_stored(lease, tx)
+        return self._app._cipher.decrypt_json("checkpoint", lease.tenant, stored) if lease.is_sensitive else stored
+
+    def _save(self, lease: Lease, value: str, initial: str, tx: Tx, now: int) -> bool:
+        if lease.is_sensitive:
+            cipher = self._app._cipher
+            value = cipher.encrypt_json("checkpoint", lease.tenant, value)
+            if lease.fence > 1:  # the ledger compares stored text, and equal values have different ciphertexts
+                stored = _read_stored(lease, tx)
+                is_unchanged = cipher.decrypt_json("checkpoint", lease.tenant, stored) == initial
+                initial = stored if is_unchanged else NO_CHECKPOINT
+        return bool(tx.rows(sql("checkpoint_save"), (*lease_key(lease), value, initial)))
 
 
 def _stop_attempt() -> None:
@@ -55,10 +69,6 @@ def _stop_attempt() -> None:
     raise StoppedAtCheckpoint
 
 
-def _load(lease: Lease, tx: Tx) -> str:
+def _read_stored(lease: Lease, tx: Tx) -> str:
     rows = tx.rows(sql("checkpoint_find"), (lease.seq,))
     return str(rows[0][0]) if rows else NO_CHECKPOINT
-
-
-def _save(lease: Lease, value: str, initial: str, tx: Tx, now: int) -> bool:
-    return bool(tx.rows(sql("checkpoint_save"), (*lease_key(lease), value, initial)))

@@ -72,7 +72,9 @@ class Consumers:
         def prepare_delivery(received: ReceivedMessage) -> NewDelivery:
             job = reader.read(received)
             spec = JobSpec(handler.name, job.payload, job.key, job.tenant)
-            return job.complete(prepare_job(spec, handler, False, max_bytes, ledger.estimate))
+            delivery = job.complete(prepare_job(spec, handler, False, max_bytes, ledger.estimate))
+            has_plain_body = handler.is_sensitive and job.raw_body is not None
+            return app.cipher.encrypt_item(delivery) if has_plain_body else delivery
 
         broker = open_broker(queue)
         return Consumer(

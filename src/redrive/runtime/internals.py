@@ -28,6 +28,7 @@ lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
 lazy from redrive.webhooks.guard import AddressPolicy
 lazy from redrive.webhooks.handler import Confirm
+lazy from redrive.webhooks.payload_cipher import PayloadCipher
 lazy from redrive.webhooks.service_options import ServiceDeclaration
 lazy from redrive.webhooks.signing_config import SigningConfig
 lazy from redrive.worker.jobs import JobHandler
@@ -70,6 +71,7 @@ class AppInternals:
     register_policies: Callable[[], None] = _read_from("_register_policies")
 
     # Settings.
+    cipher: PayloadCipher = _read_from("_cipher")
     configured_limits: Mapping[Gate, Limit] | None = _read_from("_configured_limits")
     recovery: RecoveryRules = _read_from("_recovery")
     services: Mapping[str, ServiceDeclaration] | None = _read_from("_services")

@@ -7,7 +7,7 @@ import socket
 from dataclasses import asdict
 from typing import Any, Final
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, SensitiveLease
 from redrive.domain.outcome import Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
 from redrive.process import fork
@@ -44,14 +44,14 @@ class JobChannel:
 
     async def send_lease(self, lease: Lease) -> None:
         """Ask the child to run an attempt."""
-        await self.send(
-            [{"base64": base64.b64encode(value).decode()} if isinstance(value, bytes) else value for value in lease]
-        )
+        fields = [{"base64": base64.b64encode(item).decode()} if isinstance(item, bytes) else item for item in lease]
+        await self.send([lease.is_sensitive, *fields])
 
     async def receive_lease(self) -> Lease:
         """Wait for the next attempt to run."""
-        return Lease._make(
-            base64.b64decode(value["base64"]) if isinstance(value, dict) else value for value in await self.receive()
+        is_sensitive, *fields = await self.receive()
+        return (SensitiveLease if is_sensitive else Lease)._make(
+            base64.b64decode(value["base64"]) if isinstance(value, dict) else value for value in fields
         )
 
     async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:

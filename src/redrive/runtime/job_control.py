@@ -7,6 +7,7 @@ from functools import cached_property, partial
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
+from redrive.errors import RedriveError
 from redrive.jobs.producer.producer import Producer
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -36,6 +37,11 @@ class LedgerJobControl:
         if value is None or not job.store_result:
             return None
         result = encode_result(value, self._app.max_payload_bytes, job.dump_result)
+        if result.json is not None and (lease.is_sensitive or job.is_sensitive):
+            try:
+                result = EncodedResult(self._app._cipher.encrypt_json("result", lease.tenant, result.json))
+            except RedriveError:  # the job has succeeded, so it must not fail now
+                result = EncodedResult(omitted="the worker has no usable secret_keys to encrypt it")
         if result.omitted is not None:
             delivery = to_text("dlv", lease.delivery_id)
             _log.warning("%s: the result of handler %s is not stored: %s", delivery, job.name, result.omitted)

@@ -128,6 +128,7 @@ class HandlerRegistry(Producer):
         store_error_message: bool = False,
         store_result: bool = False,
         isolate: bool = False,
+        sensitive: bool = False,
         pool: str | None = None,
         priority: int = 2,
         retry_on: RetryOn | None = None,
@@ -158,6 +159,8 @@ class HandlerRegistry(Producer):
                 messages can contain personal data and redaction is best effort.
             store_result: Store the function's return value as JSON, up to ``max_payload_bytes``. Off by default.
             isolate: Run the function in a child process, which is killed at the timeout. Off by default.
+            sensitive: Encrypt each job's payload, result and checkpoint with ``secret_keys``, and erase them after the
+                job succeeds or is cancelled. Off by default.
             pool: The pool whose workers run new jobs. Defaults to ``default``.
             priority: The priority of new jobs, from 0 (highest) to 3. Defaults to 2.
             retry_on: The only exception classes to retry, with their subclasses. Other exceptions dead-letter the job.
@@ -183,6 +186,7 @@ class HandlerRegistry(Producer):
             "store_error_message": store_error_message,
             "store_result": store_result,
             "isolate": isolate,
+            "sensitive": sensitive,
         }
         for option, value in flags.items():
             if not isinstance(value, bool):
@@ -225,6 +229,8 @@ class HandlerRegistry(Producer):
                 ),
                 store_result=store_result,
                 isolate=isolate,
+                sensitive=sensitive,
+                encrypt=self._encrypt,
                 control=self._control,
                 pool=pool,
                 priority=priority,
@@ -393,6 +399,7 @@ class HandlerRegistry(Producer):
         # In a test sandbox, waiting runs the pending jobs, unless the caller is itself a job.
         results = Results(self.ledger, None if running_job() else self._drain_sandbox)
         results._block_on = self._block_on_sandbox
+        results._cipher = self._cipher if self._secret_keys else None
         return results
 
     @property

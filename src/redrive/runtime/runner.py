@@ -46,6 +46,7 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
+from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.services import DeclaredServices
 from redrive.worker import scopes
 from redrive.worker.duties import Duties
@@ -307,6 +308,7 @@ def _create_worker(
         held_s=longest_handler_s(app),
         account=handlers.account,
         hang_ledger=ledger,
+        decrypt=lambda lease: app.cipher.decrypt_lease(lease),
         **options,
     )
 
@@ -374,6 +376,10 @@ async def prepare_ledger(app: AppInternals, stopping: asyncio.Event, *, is_burst
     await register_with_retry(partial(to_daemon_thread, announce), stopping, app.random)
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations._reconcile))
+    if app.signing.keys:
+        with contextlib.suppress(LedgerBusy, SecretUnavailable):  # the next worker to start stores it
+            store = partial(ledger.transact_sync, app.cipher.store_hash_key, "maintenance")
+            await run_unless_stopped(stopping, to_daemon_thread(store))
     if app.services is not None:
         services = DeclaredServices(app.ledger, app.services, app.address_policy)
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))

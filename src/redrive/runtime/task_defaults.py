@@ -29,12 +29,13 @@ class TaskDefaults(TypedDict, total=False):
     store_error_message: bool
     store_result: bool
     isolate: bool
+    sensitive: bool
     pool: str | None
     priority: int
     retry_on: RetryOn | None
 
 
-_FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate")
+_FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate", "sensitive")
 _POLICY_OPTIONS: Final = ("policy", "max_attempts", "unknown")
 _BUILT_IN: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("timeout", "outcomes", "pool", "retry_on")),

@@ -5,9 +5,11 @@ from collections.abc import Callable
 from typing import Any, Concatenate, Final, Protocol, Unpack, cast, overload
 
 from redrive.access.transactions import require_no_transaction
-from redrive.domain.envelope import Undecodable
+from redrive.domain.envelope import Undecodable, payload_hash
+from redrive.domain.payload import canonical_json
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
+from redrive.domain.sensitive import original_type
 from redrive.domain.values import check_reason
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
 from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
@@ -106,10 +108,9 @@ class TaskRegistry(HandlerRegistry):
             (job,), decoders = request.items, handler.decoders
             if job.envelope_version in decoders.versions:  # otherwise another release of the application runs it
                 try:
-                    stored = decoders.decode(
-                        job.envelope_version, job.content_type, job.payload or b"", job.payload_hash
-                    )
-                    handler.check_arguments(stored)
+                    body, content_type = canonical_json(payload), original_type(job.content_type)
+                    digest = payload_hash(content_type, body)
+                    handler.check_arguments(decoders.decode(job.envelope_version, content_type, body, digest))
                 except (PayloadInvalid, Undecodable) as error:
                     hint = f"nothing was changed; pass a JSON object with the arguments of {view.handler}"
                     raise PayloadInvalid(str(error), param="payload", hint=hint) from None

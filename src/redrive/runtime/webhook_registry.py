@@ -19,7 +19,6 @@ lazy from redrive.webhooks.signing_config import SigningConfig
 class WebhookRegistry(HandlerRegistry):
     """A registry that also holds signing settings. The webhook code is imported only if they are used."""
 
-    _secret_keys: SecretKeys | None = None
     _proxy: ProxySetting | None = None
     _proxy_by_name = False
     _schemes: Mapping[str, Scheme] = {}

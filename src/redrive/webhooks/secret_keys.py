@@ -20,6 +20,7 @@ MIN_KEY_LENGTH: Final = 32
 KEY_ID_LENGTH: Final = 12
 _NONCE_BYTES: Final = 12
 _GENERATE_HINT: Final = "generate one with: openssl rand -base64 32"
+MISSING_KEYS_HINT: Final = f'set secret_keys = ["env:REDRIVE_SECRET_KEY"], and {_GENERATE_HINT}'
 _MISTYPED_REFERENCE: Final = re.compile(r"(?i:env|file):|\$\{?[A-Z][A-Z0-9_]*\}?$|(~|\.\.?|/[a-z]{3,}|/Users)/")
 """A variable or path that would otherwise become a guessable key. Base64 keys can start with a slash too."""
 
@@ -29,6 +30,7 @@ class _Key(NamedTuple):
 
     id: str
     cipher: AESGCM
+    hash_key: bytes
 
 
 class SecretKeys:
@@ -49,6 +51,11 @@ class SecretKeys:
     def current_id(self) -> str:
         """The ID of the key that encrypts."""
         return self._current().id
+
+    @property
+    def derived_hash_key(self) -> bytes:
+        """An HMAC key that is derived from the key that encrypts."""
+        return self._current().hash_key
 
     def readable_ids(self) -> set[str]:
         """Return the IDs of the keys that this process can read."""
@@ -92,7 +99,7 @@ class SecretKeys:
             raise SecretUnavailable(
                 "secrets cannot be stored because no secret_keys are configured",
                 param="secret_keys",
-                hint=f'set secret_keys = ["env:REDRIVE_SECRET_KEY"], and {_GENERATE_HINT}',
+                hint=MISSING_KEYS_HINT,
             )
         return self._load(self._sources[0])
 
@@ -142,4 +149,5 @@ def _derive(text: bytes) -> _Key:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
     material = HKDF(SHA256(), 32 + KEY_ID_LENGTH // 2, salt=None, info=b"redrive stored secrets 1").derive(text)
-    return _Key(material[32:].hex(), AESGCM(material[:32]))
+    hash_key = HKDF(SHA256(), 32, salt=None, info=b"redrive payload hashes 1").derive(text)
+    return _Key(material[32:].hex(), AESGCM(material[:32]), hash_key)

@@ -88,6 +88,7 @@ class Worker:
         recycler: Decides when the worker stops claiming, to return once its attempts have finished.
         hang_ledger: The ledger to which long-running attempts are reported. Without it, they are not sampled.
         on_blocked: Called in another thread, about once a second, while a job blocks the event loop.
+        decrypt: Returns a sensitive lease with its plain payload. Without it, sensitive deliveries wait.
     """
 
     def __init__(
@@ -117,6 +118,7 @@ class Worker:
         recycler: Recycler | None = None,
         hang_ledger: Ledger | None = None,
         on_blocked: Callable[[], None] = lambda: None,
+        decrypt: Callable[[Lease], Lease] | None = None,
     ) -> None:
         self._on_blocked = None if solo else on_blocked
         self._hang_ledger = hang_ledger
@@ -162,6 +164,7 @@ class Worker:
             account=account,
             worker_name=name,
             child_assigned=self._on_new_room,
+            decrypt=decrypt,
             spare=0 if solo or webhook_slots else settings.spare,
             http_only=self._unfitted_slots - settings.slots,
             webhooks=WebhookSlots(webhook_slots, self._unfitted_slots) if webhook_slots else None,

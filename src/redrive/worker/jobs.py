@@ -25,7 +25,7 @@ from redrive.domain.outcome import (
     OWN_FAULT,
     SUCCESS,
     THROTTLED,
-    Category,
+    UNDECODABLE,
     ExceptionText,
     Flag,
     Outcome,
@@ -71,7 +71,6 @@ lazy from redrive import logs
 lazy from redrive.worker import checkpoints, text_log
 
 _log = logging.getLogger("redrive.jobs")
-_UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _LEASE_GONE: Final = sentinel("_LEASE_GONE")
 _STOPPED: Final = sentinel("_STOPPED")
 RECHECK_AFTER_S: Final = 0.5
@@ -102,6 +101,7 @@ class HandlerOptions(TypedDict, total=False):
     store_error_message: bool
     store_result: bool
     isolate: bool
+    sensitive: bool
     pool: str | None
     priority: int
     retry_on: RetryOn | None
@@ -134,6 +134,8 @@ class JobHandler:
         store_error_message: bool = False,
         store_result: bool = False,
         isolate: bool = False,
+        sensitive: bool = False,
+        encrypt: Callable[[NewDelivery], NewDelivery] | None = None,
         control: JobControl | None = None,
         pool: str | None = None,
         priority: int = 2,
@@ -162,6 +164,11 @@ class JobHandler:
         self.idempotent = idempotent
         self.isolate = isolate
         self.store_result = store_result
+        self._is_declared_sensitive = sensitive
+        self.has_secrets: Callable[[], bool] = lambda: False
+        """Returns whether an annotation contains a secret type. Set for tasks."""
+        self.encrypt = encrypt
+        """Encrypts a new job with the application's keys."""
         self.dump_result: Callable[[Any], object] | None = None
         """Converts a return value to plain JSON types. Set for typed tasks."""
         self.check_arguments: Callable[[object], object] | None = None
@@ -192,6 +199,11 @@ class JobHandler:
         self.is_async = is_async(function)
         self.admit: Callable[[NewDelivery], NewDelivery] | None = None
         """Validates and completes each new delivery. Set for the built-in queue handlers."""
+
+    @functools.cached_property
+    def is_sensitive(self) -> bool:
+        """Whether every job is encrypted. It is decided on first use, when forward references can be resolved."""
+        return self._is_declared_sensitive or self.has_secrets()
 
     @property
     def envelope_versions(self) -> frozenset[int]:
@@ -228,7 +240,7 @@ class JobHandler:
             )
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
-            return _UNDECODABLE
+            return UNDECODABLE
         if (lease.options is not None or self.screens_all_jobs) and (refusal := await self.refusal(lease)) is not None:
             return refusal
         if is_final := lease.policy_version == self.no_retry_policy:

@@ -11,6 +11,7 @@ from typing import Final
 
 from redrive import logs, tracing
 from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
+from redrive.domain.envelope import Undecodable
 from redrive.domain.handlers import WEBHOOK, executor_of, is_http_job, runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
@@ -18,10 +19,12 @@ from redrive.domain.outcome import (
     SUCCESS,
     THROTTLED,
     UNCHARGED,
+    UNDECODABLE,
     Flag,
     Outcome,
 )
 from redrive.domain.ports import Handler, WorkLedger
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
 from redrive.process.threads import to_daemon_thread
@@ -36,6 +39,7 @@ from redrive.worker.webhook_slots import WebhookSlots
 
 LONG_ATTEMPT_S: Final = 1.0
 _CLOSED_IN_HANDLER: Final = Flag.CLOSED_IN_HANDLER.value
+_AWAITING_KEY: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT, error="SecretUnavailable")
 _log = logging.getLogger("redrive.worker")
 
 
@@ -46,7 +50,7 @@ class Slots:
     blocking call that extends all leases in :meth:`held_leases`. ``random`` returns a float in [0, 1) for retry jitter.
     ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
     use those slots instead of the regular ones. HTTP jobs fill the ``http_only`` slots before the regular ones.
-    ``child_assigned`` is called when an isolated job gets its child process.
+    ``child_assigned`` is called when an isolated job gets its child process. ``decrypt`` opens a sensitive lease.
     """
 
     def __init__(
@@ -66,7 +70,9 @@ class Slots:
         ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
         worker_name: str | None = None,
         child_assigned: Callable[[], None] = lambda: None,
+        decrypt: Callable[[Lease], Lease] | None = None,
     ) -> None:
+        self._decrypt = decrypt
         self._on_child_assigned = child_assigned
         self._worker_name = worker_name
         self._count = count
@@ -306,6 +312,14 @@ class Slots:
         ``execute`` returns None if the lease appears to have expired. In that case, renew the lease and try again.
         """
         lease = entry.lease
+        if is_encrypted(lease.content_type):
+            if self._decrypt is None:
+                return _AWAITING_KEY
+            try:
+                lease = self._decrypt(lease)
+            except (RedriveError, Undecodable) as exc:
+                _log.error("cannot decrypt a sensitive delivery of handler %s: %s", lease.handler, exc)
+                return UNDECODABLE if isinstance(exc, Undecodable) else _AWAITING_KEY
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
         handler = self._handlers[executor_of(lease.handler)]

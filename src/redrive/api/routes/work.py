@@ -141,7 +141,9 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
 
         def check(job: JobSpec) -> object:
             handler = AppInternals(app).job_handlers.get(job.handler)
-            return prepare_job(job, handler, allow_unknown, max_bytes, lambda: caller.now, app._registered_policy)
+            return prepare_job(
+                job, handler, allow_unknown, max_bytes, lambda: caller.now, app._registered_policy, encrypt=app._encrypt
+            )
 
         raise _with_index(exc, jobs, "jobs", check) from None
     return PageResponse(

@@ -164,6 +164,9 @@ def enqueue(
         str | None,
         typer.Option("--metadata", help="JSON object of up to 4 KiB for middleware and the handler", metavar="JSON"),
     ] = None,
+    sensitive: Annotated[
+        bool, typer.Option("--sensitive", help="Encrypt the payload, and erase it after the job succeeds")
+    ] = False,
 ) -> int | None:
     """Enqueue a job.
 
@@ -202,6 +205,7 @@ def enqueue(
             timeout=timeout,
             retry_on=retry_on or None,
             metadata=None if metadata is None else _parse_metadata(metadata),
+            sensitive=sensitive,
         )
     except UnknownHandler as exc:
         raise UnknownHandler(

@@ -22,6 +22,7 @@ from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import from_text
 from redrive.domain.ports import LeaseGuard
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.signals import NoOp, NoOpInCalledTask
 from redrive.errors import JobFailed, ResultUnavailable
 from redrive.jobs.producer.results import Job
@@ -81,6 +82,8 @@ class ImmediateJobs:
         return self._app.ledger.read_sync(query) if connection is None else self._app.ledger.run_in(connection, query)
 
     def _attempt(self, handler: JobHandler, lease: Lease) -> object:
+        if is_encrypted(lease.content_type):
+            lease = AppInternals(self._app).cipher.decrypt_lease(lease)
         context = Context(lease, _GUARD, lambda *_: CompletionStatus.APPLIED, _complete_async)
         track_threads_and_processes()
         scopes.copy_decimal_context()

@@ -12,7 +12,7 @@ from redrive.domain import identity, keyless
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
-from redrive.domain.handlers import SWEEP, WEBHOOK
+from redrive.domain.handlers import QUEUE_PREFIX, SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
@@ -64,6 +64,7 @@ class EnqueueOptions(TypedDict, total=False):
     timeout: float | timedelta | str | None
     retry_on: RetryOn | None
     metadata: Mapping[str, Any] | None
+    sensitive: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +99,8 @@ class JobSpec:
         retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
             handler's.
         metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
+        sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
+            succeeds or is cancelled. False does not override a sensitive handler.
     """
 
     handler: str
@@ -120,6 +123,7 @@ class JobSpec:
     timeout: float | timedelta | str | None = field(default=None, kw_only=True)
     retry_on: RetryOn | None = field(default=None, kw_only=True)
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
+    sensitive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
         if type(self.tenant) is not str and self.tenant is not DEFAULT_TENANT:
@@ -134,11 +138,13 @@ def prepare_job(
     clock: Callable[[], int],
     registered_policy: Callable[[str], ResolvedPolicy | None] = lambda handler: None,
     has_legacy_ids: bool = True,
+    encrypt: Callable[[NewDelivery], NewDelivery] | None = None,
 ) -> NewDelivery:
     """Validate a job and build its delivery.
 
     ``known`` is its handler, if registered in this application. Otherwise, ``registered_policy`` looks up its policy.
-    ``has_legacy_ids`` is false if the ledger is known to have none, which saves deriving them.
+    ``has_legacy_ids`` is false if the ledger is known to have none, which saves deriving them. ``encrypt`` is needed for
+    a sensitive job whose handler is not known.
     """
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
@@ -186,8 +192,22 @@ def prepare_job(
         possible_ids=possible_ids,
     )
     delivery = _apply_options(spec, known, delivery)
+    if spec.sensitive is not False or (known is not None and known.is_sensitive):
+        return _encrypted(spec, known, delivery, encrypt)
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.
     return delivery if known is None or known.admit is None else known.admit(delivery)
+
+
+def _encrypted(
+    spec: JobSpec, known: JobHandler | None, delivery: NewDelivery, encrypt: Callable[[NewDelivery], NewDelivery] | None
+) -> NewDelivery:
+    if not isinstance(spec.sensitive, bool):
+        raise InvalidInput(f"sensitive must be True or False, not {type(spec.sensitive).__name__}", param="sensitive")
+    if spec.handler.startswith(QUEUE_PREFIX):
+        raise InvalidInput("a message cannot be sensitive, because its broker stores it unencrypted", param="sensitive")
+    encrypt = encrypt if known is None else known.encrypt
+    assert encrypt is not None
+    return encrypt(delivery)
 
 
 def _check_handler(name: str, known: JobHandler | None, allow_unknown: bool) -> None:

@@ -17,6 +17,7 @@ from redrive import tracing
 from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
 from redrive.domain.identity import from_text
 from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.jobs.producer.hooks import Hooks
@@ -42,7 +43,9 @@ from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.access.dry_run import DryRunLedger
 lazy from redrive.jobs.results import read_state
 lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.webhooks.payload_cipher import PayloadCipher
 lazy from redrive.webhooks.publish import Event
+lazy from redrive.webhooks.secret_keys import SecretKeys
 lazy from redrive.webhooks.secrets import resolve_setting
 
 MIB: Final = 1024 * 1024
@@ -94,6 +97,7 @@ class Producer(SubmitMixin):
     See :class:`~redrive.app.Redrive` for the other arguments.
     """
 
+    _secret_keys: SecretKeys | None = None
     _original: Self | None = None
     """In a copy, the producer that owns the connections."""
     _on_ledger_open: Callable[[Ledger], None] | None = None
@@ -421,6 +425,14 @@ class Producer(SubmitMixin):
     def _registered_policy(self, handler: str) -> ResolvedPolicy | None:
         return registered_policy(self.ledger, handler)
 
+    @property
+    def _cipher(self) -> PayloadCipher:
+        """The cipher for the current keys and ledger, both of which can change."""
+        return PayloadCipher(self._secret_keys, self.ledger)
+
+    def _encrypt(self, job: NewDelivery) -> NewDelivery:
+        return self._cipher.encrypt_item(job)
+
     def _may_have_legacy_ids(self) -> bool:
         """Return False if the ledger has no IDs of an earlier release. This never opens the ledger."""
         ledger = self._ledger
@@ -429,10 +441,12 @@ class Producer(SubmitMixin):
     def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         """Validate jobs and build their request, without writing to the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
-        lookup, has_legacy_ids = self._registered_policy, self._may_have_legacy_ids()
+        lookup, has_legacy_ids, encrypt = self._registered_policy, self._may_have_legacy_ids(), self._encrypt
         items = self._rejections.count_error(
             lambda: [
-                prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup, has_legacy_ids)
+                prepare_job(
+                    spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup, has_legacy_ids, encrypt
+                )
                 for spec in specs
             ]
         )
@@ -532,7 +546,7 @@ class Producer(SubmitMixin):
         key = ("redrive", "corrected", view.id)
         if view.event_type is None:
             spec = JobSpec(view.handler, payload, key, view.tenant, view.scope, view.destination, policy=policy)
-            job_request = self._job_request([spec], True, None)
+            job_request = self._job_request([replace(spec, sensitive=is_encrypted(view.content_type))], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
         event = load_publishing().Event(

@@ -62,6 +62,7 @@ class SubmitMixin(ReportsWrongTypes):
         timeout: float | timedelta | str | None = None,
         retry_on: RetryOn | None = None,
         metadata: Mapping[str, Any] | None = None,
+        sensitive: bool = False,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
 
@@ -99,6 +100,8 @@ class SubmitMixin(ReportsWrongTypes):
             retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
                 handler's.
             metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
+            sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
+                succeeds or is cancelled. False does not override a sensitive handler.
 
         Returns:
             The job's delivery ID, and whether this call created the job.
@@ -131,6 +134,7 @@ class SubmitMixin(ReportsWrongTypes):
             timeout=timeout,
             retry_on=retry_on,
             metadata=metadata,
+            sensitive=sensitive,
         )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
 

@@ -133,7 +133,10 @@ class Batch(ReportsWrongTypes):
     def _read_results(self, after: int) -> tuple[list[MemberResult], int]:
         def query(tx: Tx) -> tuple[list[MemberResult], int]:
             prefer_index_scans(tx, sort=False)
-            return batches.load_results(tx, batches.get_batch(tx, self.id), after, _RESULTS_PAGE)
+            row = batches.get_batch(tx, self.id)
+            return batches.load_results(
+                tx, row, after, _RESULTS_PAGE, lambda stored: self._app._cipher.decrypt_result(row.tenant, stored)
+            )
 
         return self._app.ledger.read_sync(query)
 

@@ -1,4 +1,4 @@
--- The encrypted secrets of destinations.
+-- The encrypted secrets of destinations. The rows with an empty destination ID hold the hash key of sensitive payloads.
 
 -- name: stored_secret_list
 -- $1 destination
@@ -7,6 +7,11 @@ SELECT number, ciphertext FROM {schema}.stored_secret WHERE destination_id = $1:
 -- name: stored_secret_insert
 -- $1 destination $2 number $3 ciphertext
 INSERT INTO {schema}.stored_secret (destination_id, number, ciphertext) VALUES ($1::text, $2::integer, $3::text)
+
+-- name: hash_key_insert
+-- $1 the empty destination ID $2 a number derived from the encrypting key's ID $3 ciphertext
+INSERT INTO {schema}.stored_secret (destination_id, number, ciphertext) VALUES ($1::text, $2::integer, $3::text)
+ON CONFLICT DO NOTHING
 
 -- name: stored_secret_delete
 -- $1 destination $2 number
@@ -18,7 +23,8 @@ DELETE FROM {schema}.stored_secret WHERE destination_id = $1::text
 
 -- name: stored_secret_keys
 -- The number of secrets by the ID of the key that encrypted them. $1 length of a key ID
-SELECT key_id, count(*) FROM (SELECT substr(ciphertext, 1, $1::integer) AS key_id FROM {schema}.stored_secret) AS s
+SELECT key_id, count(*) FROM (SELECT substr(ciphertext, 1, $1::integer) AS key_id FROM {schema}.stored_secret
+                              WHERE destination_id <> '') AS s
 GROUP BY key_id
 
 -- name: stored_secret_outdated
@@ -27,6 +33,7 @@ SELECT s.destination_id, s.number, s.ciphertext,
        (SELECT d.tenant FROM {schema}.destination d WHERE d.destination_id = s.destination_id)
 FROM {schema}.stored_secret s
 WHERE (s.destination_id, s.number) > ($2::text, $3::integer) AND substr(s.ciphertext, 1, length($1::text)) <> $1::text
+  AND s.destination_id <> ''
 ORDER BY s.destination_id, s.number LIMIT $4::bigint
 
 -- name: stored_secret_replace

@@ -1,12 +1,13 @@
 """Rows and read-only records of batches, their members and their callbacks."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.results import decode_result
 from redrive.errors import NotFound, ResultUnavailable
 from redrive.ledger.record_base import Record
 from redrive.ledger.statements import sql
@@ -195,7 +196,9 @@ def load_members(tx: Tx, batch: int, after: int, state: Disposition | None, limi
     ]
 
 
-def load_results(tx: Tx, row: BatchRow, after: int, limit: int) -> tuple[list[MemberResult], int]:
+def load_results(
+    tx: Tx, row: BatchRow, after: int, limit: int, decrypt: Callable[[str], str | None] | None = None
+) -> tuple[list[MemberResult], int]:
     """Return the results of the members that follow the position ``after``, and the last one's position."""
     if row.purged_at is not None:
         raise ResultUnavailable(f"ledger retention has deleted the results of batch {row.id}")
@@ -205,8 +208,7 @@ def load_results(tx: Tx, row: BatchRow, after: int, limit: int) -> tuple[list[Me
             to_text("dlv", bytes(delivery_id)),
             handler,
             Disposition(state).label,
-            None if value is None else json.loads(value),
-            omitted,
+            *decode_result(value, omitted, decrypt),
         )
         for _, delivery_id, handler, state, value, omitted in rows
     ]
