@@ -111,7 +111,7 @@ STATES: Final = {
     "rate": StoppedState(Outage.limit_rate, "rate limit", ready=1),
     "concurrency": StoppedState(Outage.fill_concurrency_limit, "concurrency limit"),
     "expired_secret": StoppedState(Outage.expire_secret, "secret"),
-    "missing_secret": StoppedState(Outage.lose_secret, "own_fault"),
+    "missing_secret": StoppedState(Outage.lose_secret, "signing secret is missing"),
     "held": StoppedState(Outage.hold, "held by an operator", ready=2),
     "disabled": StoppedState(lambda o: o.rig.app.destinations.disable(o.crm, reason="abuse"), "is disabled"),
 }
@@ -229,7 +229,7 @@ def press_every_button(chromium: Browser, stopped: Outage, name: str) -> None:
             before = len(stopped.receiver.seen)
             with page.expect_navigation():
                 form.locator("button").click()
-            message = page.inner_text("#done, #wrong")  # a test without a usable secret is refused
+            message = page.inner_text("#done")
             if action == "test":
                 was_accepted = len(stopped.receiver.seen) > before and not stopped.receiver.answers
                 assert ("test event succeeded" in message) == was_accepted, (name, message)

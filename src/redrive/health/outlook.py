@@ -7,6 +7,7 @@ from typing import Final
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.limits import Breaker, Gate, GateKind, Rate
+from redrive.domain.outcome import Category
 from redrive.domain.text import plural
 from redrive.health.blockers.causes import Cause, CauseFinder
 from redrive.health.blockers.records import BlockerCode
@@ -23,6 +24,7 @@ AWAITING_TURN: Final = "awaiting_turn"
 _MAX_REASONS: Final = 10
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
 _OPERATOR: Final = "an operator"
+_WORKER_TEAM: Final = "the team that runs the workers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +32,8 @@ class WaitReason(Record):
     """One reason that waiting deliveries cannot start. The wording of its texts may change between releases."""
 
     code: str
-    """A ``BlockerCode``, ``not_due`` for a backoff or a scheduled time, or ``awaiting_turn`` for a lock or sequence."""
+    """A ``BlockerCode``, ``not_due`` for a backoff or a scheduled time, ``awaiting_turn`` for a lock or sequence, or
+    ``own_fault`` after a fault in a worker's configuration."""
     count: Count
     """Number of deliveries that it delays. A delivery can have several reasons."""
     summary: str
@@ -163,17 +166,23 @@ class _Assessment:
         elif cause.code is BlockerCode.DISABLED and self._finder.is_customers_choice(cause.scope.name):
             changed_by = "the customer"
         elif cause.code in (BlockerCode.NO_WORKER, BlockerCode.UNSERVED, BlockerCode.UNREACHABLE):
-            changed_by = "the team that runs the workers"
+            changed_by = _WORKER_TEAM
         elif cause.code is BlockerCode.SECRETS_EXPIRED:
             changed_by = "an admin with access to all tenants"
         return WaitReason(cause.code.value, count, summary, changed_by, remedy, command)
 
     def _describe_own_wait(self, group: BacklogGroup, count: Count) -> WaitReason:
         """Describe deliveries that are not due or not first in line, with the explanation of one of them."""
-        _, reasons = explain_delivery(self._tx, self._now, group.seq, self._finder.names, is_confined=self._is_confined)
+        view, reasons = explain_delivery(
+            self._tx, self._now, group.seq, self._finder.names, is_confined=self._is_confined
+        )
         codes = ("retry", "put_off", "not_due") if group.condition == WaitCondition.LATER else ("lock", "sequence")
         example = "".join(f"; for example, {reason.text}" for reason in reasons if reason.code in codes)
         command = f"redrive why {group.delivery}"
+        if group.condition == WaitCondition.LATER and view.last_category == Category.OWN_FAULT:
+            summary = f"a worker could not make its attempt, as when a signing secret is missing{example}"
+            remedy = "fix the cause in the workers' logs; see the example"
+            return WaitReason(Category.OWN_FAULT.value, count, summary, _WORKER_TEAM, remedy, command)
         if group.condition == WaitCondition.LATER:
             remedy = "wait, or recover those in backoff, which does not override a Retry-After; see the example"
             return WaitReason(NOT_DUE, count, f"not due yet{example}", _OPERATOR, remedy, command)

@@ -53,6 +53,7 @@ from redrive.tuning.estimates.advice import Advice, advise
 from redrive.tuning.estimates.history import read_histories
 from redrive.tuning.estimates.recovery import RecoveryEstimate
 from redrive.webhooks.privileged_settings import may_set_all
+from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000
@@ -405,7 +406,11 @@ def test(visit: UserContext) -> Response:
     """Send a signed test event to the destination."""
     _get_health(visit)
     reason = visit.form.get("reason") or None
-    result = visit.app.destinations.test(_destination_id(visit), actor=visit.actor, reason=reason)
+    try:
+        result = visit.app.destinations.test(_destination_id(visit), actor=visit.actor, reason=reason)
+    except SecretUnavailable as error:
+        cause = "; ".join(filter(None, (error.message, error.hint)))
+        return _report(visit, ActionResult("The test event was not sent.", [f"{capitalize_first(cause)}."]))
     if result.delivered:
         return _report(visit, ActionResult("The test event succeeded. A test sends no waiting deliveries."))
     failure = describe_failure(result.outcome.category, result.outcome.status)
