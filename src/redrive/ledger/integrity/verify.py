@@ -29,9 +29,9 @@ column               rule        expected value
 ``share``            route       derived from the tenant; 0 if enqueued by a release before 0.3.0
 ==================== =========== ==============================================================================
 
-``priority`` has no history and is bounded by a CHECK constraint. ``stage``, ``parked``, ``limited`` and ``is_watched``
-have none either: they direct claims and wake-ups. Starting a generation changes only ``disposition``, ``generation``,
-``attempt``, ``max_attempts``, ``deadline_at``, ``available_at``, ``lane`` and ``hold``.
+``priority`` has no history and is bounded by a CHECK constraint. ``stage``, ``parked``, ``limited``, ``is_watched`` and
+``is_sensitive`` have none either: they direct claims and triggers. Starting a generation changes only ``disposition``,
+``generation``, ``attempt``, ``max_attempts``, ``deadline_at``, ``available_at``, ``lane`` and ``hold``.
 
 The other rules are:
 

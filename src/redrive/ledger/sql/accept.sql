@@ -99,8 +99,8 @@ VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?
 
 -- name: state_insert (sqlite)
 INSERT INTO delivery_state (seq, route, flow, lane, priority, disposition, hold, generation, attempt, max_attempts,
-                            deadline_at, available_at, fence, share, stage)
-VALUES (?1, ?2, ?3, 0, ?4, 0, ?5, 0, 0, ?6, ?7, ?8, 0, ?9, ?10)
+                            deadline_at, available_at, fence, share, stage, is_sensitive)
+VALUES (?1, ?2, ?3, 0, ?4, 0, ?5, 0, 0, ?6, ?7, ?8, 0, ?9, ?10, nullif(?11 GLOB 'application/vnd.redrive.encrypted*', 0))
 
 -- name: event_find
 SELECT event_seq, event_type, payload_hash, destination, payload_version, channels FROM {schema}.event

@@ -146,6 +146,7 @@ DROP TABLE IF EXISTS job_result;
 DROP TABLE IF EXISTS job_progress;
 DROP TABLE IF EXISTS job_checkpoint;
 DROP TABLE IF EXISTS job_options;
+DROP TABLE IF EXISTS pending_erasure;
 DROP TABLE IF EXISTS pending_key;
 DROP TABLE IF EXISTS batch_watch;
 DROP TABLE IF EXISTS batch_callback;

@@ -114,8 +114,9 @@ FROM event WHERE event_seq = ?3
 -- name: resend_state
 -- The lowest priority keeps new events ahead of resent ones. $1 seq $2 route $3 flow $4 share
 INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
-                                     max_attempts, lane, priority, disposition, hold, stage)
-SELECT seq, $2::bigint, $3::bigint, $4::bigint, deadline_at, first_due_at, 0, 0, 0, max_attempts, 0, 3, 0, 0, 0
+                                     max_attempts, lane, priority, disposition, hold, stage, is_sensitive)
+SELECT seq, $2::bigint, $3::bigint, $4::bigint, deadline_at, first_due_at, 0, 0, 0, max_attempts, 0, 3, 0, 0, 0,
+       CASE WHEN substr(content_type, 1, 33) = 'application/vnd.redrive.encrypted' THEN 1 END
 FROM {schema}.delivery WHERE seq = $1::bigint
 
 -- name: resend_note

@@ -134,6 +134,7 @@ def accept(
                 due_at,
                 _share(item.tenant),
                 int(QueueStage.ASLEEP if due_at > now else QueueStage.IN_LINE),
+                item.content_type,
             )
         )
         if item.options is not None:

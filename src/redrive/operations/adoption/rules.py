@@ -49,6 +49,7 @@ _EXEMPT_TABLES: Final = {
     "foreign_task",
     "affects only unfinished deliveries": "pending_key order_member order_queue order_turn order_wakeup permit "
     "parked_flow parking_wakeup",
+    "only erases": "pending_erasure",
     "only holds work back": "pause endpoint_quota",
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "

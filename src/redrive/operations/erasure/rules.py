@@ -68,7 +68,8 @@ _EXEMPT_TABLES: Final = {
     "the application's configuration": "policy handler idempotent_handler event_schema endpoint_template job_schedule "
     "job_occurrence version_schema worker_deployment",
     "totals of all tenants": "rejection handler_period worker_minute",
-    "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup",
+    "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup "
+    "pending_erasure",
     "the ledger's and workers' state": "ledger schema_migration retention maintenance worker ledger_time purging "
     "queue_stop stream_start dead_job_feed services_in_use",
     "about whole cleanup policies": "sweep_policy_time sweep_outcome sweep_problem sweep_database reuse_check",

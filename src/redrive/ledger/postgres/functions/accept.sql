@@ -238,9 +238,9 @@ BEGIN
          decode(k.parent, 'hex'), k.if_pending
   FROM json_array_elements_text(keys) WITH ORDINALITY i (key, o);
   INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
-                                       max_attempts, lane, priority, disposition, hold, stage)
+                                       max_attempts, lane, priority, disposition, hold, stage, is_sensitive)
   SELECT unnest(dealt), k.route, k.flow, of_share, ends_at, due_at, 0, 0, 0, k.max_attempts, 0, k.priority, 0,
-         coalesce(k.hold, 0), (due_at > now_us)::int;
+         coalesce(k.hold, 0), (due_at > now_us)::int, nullif(k.content_type LIKE 'application/vnd.redrive.encrypted%', false)::int;
 END
 $$;
 
@@ -272,9 +272,10 @@ BEGIN
     WHERE all_new OR dealt[i.o] IN (SELECT unnest(fresh))
   )
   INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
-                                       max_attempts, lane, priority, disposition, hold, stage)
+                                       max_attempts, lane, priority, disposition, hold, stage, is_sensitive)
   SELECT dealt[o], k.route, k.flow, coalesce(k.share, {schema}.share_of(k.tenant)), k.deadline_at, k.available_at,
-         0, 0, 0, k.max_attempts, 0, k.priority, 0, coalesce(k.hold, 0), (k.available_at > now_us)::int
+         0, 0, 0, k.max_attempts, 0, k.priority, 0, coalesce(k.hold, 0), (k.available_at > now_us)::int,
+         nullif(k.content_type LIKE 'application/vnd.redrive.encrypted%', false)::int
   FROM generate_series(1, cardinality(kind)) o LEFT JOIN k ON k.ordinality = kind[o]
   WHERE all_new OR dealt[o] IN (SELECT unnest(fresh));
 END

@@ -57,6 +57,35 @@ BEGIN
 END
 $$;
 
+-- Erase a finished sensitive job's payload and checkpoint, and queue its result or its event for a worker. This is
+-- SECURITY DEFINER so that a role which finishes or replaces jobs needs no privilege to change payloads.
+CREATE OR REPLACE FUNCTION {schema}.erase_sensitive() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
+    RETURN NULL;
+  ELSIF TG_TABLE_NAME = 'event' THEN
+    INSERT INTO {schema}.pending_erasure (due_at, event_seq) VALUES (NEW.accepted_at, NEW.event_seq);
+  ELSIF TG_TABLE_NAME = 'delivery_state'
+    OR (SELECT s.is_sensitive = 1 AND s.disposition > 1 FROM {schema}.delivery_state s WHERE s.seq = NEW.seq) THEN
+    UPDATE {schema}.delivery SET payload = '' WHERE seq = NEW.seq AND length(payload) > 0;
+    INSERT INTO {schema}.pending_erasure (due_at, seq, event_seq)
+    SELECT {schema}.clock_us() + 3600000000, NEW.seq, NULL
+    UNION ALL
+    SELECT {schema}.clock_us(), NULL, event_seq FROM {schema}.delivery WHERE seq = NEW.seq AND event_seq IS NOT NULL;
+    -- A checkpoint that is locked, or newer than this transaction's snapshot, is erased later with the result.
+    IF EXISTS (SELECT 1 FROM {schema}.job_checkpoint WHERE seq = NEW.seq) THEN
+      BEGIN
+        DELETE FROM {schema}.job_checkpoint
+        WHERE seq = (SELECT c.seq FROM {schema}.job_checkpoint c WHERE c.seq = NEW.seq FOR UPDATE SKIP LOCKED);
+      EXCEPTION WHEN serialization_failure THEN NULL;
+      END;
+    END IF;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
 -- Allow items to be added to a replay only while its plan is being created.
 CREATE OR REPLACE FUNCTION {schema}.redrive_is_frozen() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN

@@ -162,9 +162,9 @@ BEGIN
         FROM made i ORDER BY i.seq
       ), state AS (
         INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation,
-                                             attempt, max_attempts, lane, priority, disposition, hold, stage)
+                                             attempt, max_attempts, lane, priority, disposition, hold, stage, is_sensitive)
         SELECT i.seq, i.route, i.flow, i.share, i.deadline_at, i.due_at, 0, 0, 0, i.max_attempts, 0, i.priority, 0, i.hold,
-               (i.due_at > now_us)::int
+               (i.due_at > now_us)::int, nullif(i.content_type LIKE 'application/vnd.redrive.encrypted%', false)::int
         FROM made i ORDER BY i.seq
       )
       SELECT (SELECT array_agg(h.event_seq ORDER BY h.o) FROM head h), (SELECT array_agg(new.event_seq) FROM new),
