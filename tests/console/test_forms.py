@@ -35,7 +35,7 @@ def own_limits(rig: ConsoleRig) -> dict[str, tuple[str | None, int | None]]:
 
 
 def report(page: str) -> str:
-    (text,) = re.findall(r'<p [^>]*role="status">(.*?)</p>', page)
+    (text,) = re.findall(r'id="done".*?<b>(.*?)</b>', page, re.DOTALL)
     return visible(text)
 
 
@@ -50,7 +50,7 @@ def test_limit_is_saved_for_the_typed_tenant_and_handler(rig: ConsoleRig) -> Non
     page = ops.get("/limits").text
     saved = submit(ops, page, tenant="initech", concurrency="2")
     assert report(saved.text) == "Saved the limits of tenant initech. Now in force: max concurrency 2."
-    assert history_url(saved) == "/limits?tenant=initech"
+    assert saved.url.params["tenant"] == "initech"
     submit(ops, page, tenant="initech", handler="export", concurrency="1")
     assert own_limits(rig) == {"tenant initech": (None, 2), "handler export for tenant initech": (None, 1)}
 

@@ -1050,12 +1050,10 @@ def test_limits_form_saves_changes_and_shows_their_author(testbed: ConsoleRig) -
     for invalid in ({"rate": "fast"}, {"concurrency": "x"}, {}, {"rate": "1/s", "reason": ""}):
         response = ops.post(action, data=filled | {"reason": "slow"} | invalid)
         assert (response.status_code, response.text.count('id="wrong"')) == (422, 1), invalid
-    press(ops, settings, "Save limits", rate="5/s", concurrency="2", reason="they are slow")
-    page = ops.get(f"/destinations/{identifier}").text
+    page = press(ops, settings, "Save limits", rate="5/s", concurrency="2", reason="they are slow")
     assert "Rate 5/s, burst 1 0 of 1 ops, 08:00:00 Concurrency 2 0 ops" in visible(page)
     settings = ops.get(f"/destinations/{identifier}/settings").text
-    press(ops, settings, "Save limits", rate="", reason="they are well")
-    page = ops.get(f"/destinations/{identifier}").text
+    page = press(ops, settings, "Save limits", rate="", reason="they are well")
     assert "Concurrency 2" in visible(page)
     assert "Rate 5/s" not in visible(page)
 

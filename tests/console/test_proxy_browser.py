@@ -82,7 +82,7 @@ def test_operator_signs_in_edits_limits_and_goes_back(rig: ConsoleRig, url: str)
             driver.fill(name, text)
         page.keyboard.press("Enter")
         expect(page.locator("main").get_by_role("status")).to_contain_text("tenant initech")
-        expect(page).to_have_url(f"{url}/limits?tenant=initech")
+        assert page.url.startswith(f"{url}/limits?tenant=initech")
         assert concurrency() == {"initech": 2}
 
         # The table follows a colleague's change. The form keeps its input, and is then refused as stale.
@@ -108,7 +108,7 @@ def test_operator_signs_in_edits_limits_and_goes_back(rig: ConsoleRig, url: str)
         for path in (f"/deliveries/{dead}", *["/limits?tenant=initech"] * 3):
             response = page.go_back()
             assert response is not None
-            assert (response.url, response.status) == (url + path, 200)
+            assert (response.url.partition("&done=")[0], response.status) == (url + path, 200)
         assert (posted, concurrency()) == ([], {"initech": 3})
 
         driver.press("Theme t")

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from redrive.console.action_results import ActionResult
 from redrive.console.request_context import UserContext
 from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.quantities import per_second_by_default
@@ -28,8 +29,8 @@ def limit_fields(limit: Limit) -> dict[str, str]:
     return {name: str(getattr(limit, name) or "") for name in _LABELS} | {"exempt": "yes" if limit.exempt else "no"}
 
 
-def save_limit(visit: UserContext, scope: Gate, *, was_displayed: bool = True) -> str:
-    """Save the posted fields as a scope's limits, and return a report of the result.
+def save_limit(visit: UserContext, scope: Gate, *, was_displayed: bool = True) -> ActionResult:
+    """Save the posted fields as a scope's limits, and return the result to show.
 
     ``was_displayed`` is false if the user opened the form for another scope, and has not seen this one's limits.
 
@@ -46,7 +47,8 @@ def save_limit(visit: UserContext, scope: Gate, *, was_displayed: bool = True) -
     check_reason(reason)
     if not (changes := _parse_edits(visit.form, limit)):
         raise InvalidInput("no changes to save", hint="edit a limit first")
-    return _describe_result(visit, visit.app.limits.set(scope, reason=reason, actor=visit.actor, seen=limit, **changes))
+    view = visit.app.limits.set(scope, reason=reason, actor=visit.actor, seen=limit, **changes)
+    return ActionResult(_describe_result(visit, view))
 
 
 def _parse_edits(form: Mapping[str, str], limit: Limit) -> dict[str, Any]:

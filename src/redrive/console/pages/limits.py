@@ -96,10 +96,7 @@ def show(visit: UserContext) -> Response:
     """List the limits named ``*`` and those of named tenants, and render the form for the selected one."""
     if "load" in visit.request.query_params:  # drop the other fields, which belong to the previous scope
         return visit.redirect("/limits", **_scope_query(_displayed_scope(visit)))
-    return _render(visit, _typed_scope(visit) if isinstance(visit.error, Conflict) else _displayed_scope(visit))
-
-
-def _render(visit: UserContext, scope: Gate, report: str | None = None) -> Response:
+    scope = _typed_scope(visit) if isinstance(visit.error, Conflict) else _displayed_scope(visit)
     views = [view for view in visit.app.limits.list(actor=visit.actor) if view.origin is not None]
     rows = [view for view in views if view.gate.is_template or view.gate.kind is GateKind.TENANT]
     rows.sort(key=lambda view: not view.gate.is_template)
@@ -123,7 +120,6 @@ def _render(visit: UserContext, scope: Gate, report: str | None = None) -> Respo
         view=view,
         fields=_form_values(scope, limit),
         etag=limit.etag,
-        action_report=report,
         here=visit.current_path if visit.stands is None else f"/limits?{urlencode(query)}",
         unknown=_unknown_names(visit, scope),
     )
@@ -133,6 +129,5 @@ def save(visit: UserContext) -> Response:
     """Save the form's limits for the scope that it names."""
     require_permission(visit.actor, Role.OPERATOR, "set limits", None)
     scope = _typed_scope(visit)
-    report = save_limit(visit, scope, was_displayed=scope == _displayed_scope(visit))
-    visit.form = {}
-    return _render(visit, scope, report)
+    result = save_limit(visit, scope, was_displayed=scope == _displayed_scope(visit))
+    return visit.report(result, "/limits", **_scope_query(scope))

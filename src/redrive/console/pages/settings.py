@@ -28,7 +28,7 @@ def requested_destination(visit: UserContext) -> Destination:
     return destination
 
 
-def show(visit: UserContext, report: str | None = None) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the settings forms."""
     destination = requested_destination(visit)
     scope, own_limit = load_own_limit(visit, Gate(GateKind.DESTINATION, destination.destination_id))
@@ -46,16 +46,15 @@ def show(visit: UserContext, report: str | None = None) -> Response:
         whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
         rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
         limits={name: limit_fields(own_limit)[name] for name in _LIMITS} | {"limits": own_limit.etag},
-        action_report=report,
         inherited={name: f"inherits {getattr(scope, name)}" for name in (scope.inherited if scope else ())},
     )
 
 
 def limit(visit: UserContext) -> Response:
     """Set the rate and concurrency limits for all workers."""
-    report = save_limit(visit, Gate(GateKind.DESTINATION, requested_destination(visit).destination_id))
-    visit.form = {}
-    return show(visit, report)
+    destination_id = requested_destination(visit).destination_id
+    result = save_limit(visit, Gate(GateKind.DESTINATION, destination_id))
+    return visit.report(result, f"/destinations/{destination_id}")
 
 
 def _initial_form_values(settings: DestinationSettings) -> dict[str, str]:

@@ -21,7 +21,7 @@ def _limit_scope(visit: UserContext) -> Gate:
     return Gate(GateKind.TENANT, check_label(tenant, "tenant"))
 
 
-def show_unblock(visit: UserContext, report: str | None = None) -> Response:
+def show_unblock(visit: UserContext) -> Response:
     """Explain why a tenant is stuck, and offer the form that ends it."""
     tenant, group, scope = visit.tenant, None, Gate(GateKind.TENANT, visit.tenant or "")
     if tenant is not None:
@@ -37,15 +37,12 @@ def show_unblock(visit: UserContext, report: str | None = None) -> Response:
         row=group and build_row(visit, group),
         pause=own_pause,
         gate=group and load_limits(visit, scope),
-        action_report=report,
     )
 
 
 def set_limit(visit: UserContext) -> Response:
     """Change the tenant's rate or concurrency limit. An empty value removes that limit, and keeps the others."""
-    report = save_limit(visit, _limit_scope(visit))
-    visit.form = {}
-    return show_unblock(visit, report)
+    return visit.report(save_limit(visit, _limit_scope(visit)), "/")
 
 
 def pause(visit: UserContext) -> Response:
