@@ -368,8 +368,8 @@ class UserContext(RequestContext):
             page_of=find_page,
             action_result=load_result(self.request, str(self.actor)),
             has_queues=bool(self.app.queues),
-            # Other responses to a POST have rejected input or an audited payload, which an update would remove.
-            is_live=template in _LIVE_TEMPLATES and (self.stands is None or bool(facts.get("action_report"))),
+            # The response to a POST has rejected input or an audited payload, which an update would remove.
+            is_live=template in _LIVE_TEMPLATES and self.stands is None,
             **facts,
         )
 
