@@ -13,7 +13,7 @@ from tests.support.console_rig import INVALID, SAME_ORIGIN, UNSURE, ConsoleRig, 
 
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind, Rate
 
 pytestmark = pytest.mark.slow
 
@@ -148,3 +148,17 @@ def test_response_to_a_post_names_the_page_that_back_returns_to(rig: ConsoleRig)
         response = ops.post(path, data=fields | {"reason": ""})
         assert (history_url(response), response.headers["cache-control"]) == (expected, "no-store")
         assert history_url(ops.get(expected)) is None
+
+
+def test_stale_rate_does_not_speed_up_a_replay_that_someone_slowed(rig: ConsoleRig) -> None:
+    rig.destination("crm")
+    rig.publish(3)
+    rig.work(INVALID)
+    rig.app.recover(tenant="acme", reason="fixed", rate="10/s")
+    (replay,) = rig.app.releases.list_running()
+    ops = rig.browser()
+    page = ops.get(f"/redrives/{replay.id}").text
+    rig.app.releases.set_rate(replay.id, Rate.parse("1/s"), reason="crm is slow")
+    refused = submit(ops, page, "Set rate", rate="5")
+    assert (refused.status_code, form(refused.text, "Set rate")[1]["rate"]) == (409, "5")
+    assert [str(view.pace) for view in rig.app.releases.list_running()] == ["1/s"]
