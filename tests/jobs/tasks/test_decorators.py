@@ -101,6 +101,36 @@ def test_other_arguments_are_still_validated_if_the_injected_one_is_annotated():
         task._arguments.load({})
 
 
+class Span:
+    def __init__(self, trace):
+        self.trace = trace
+
+
+def restoring_span(function):
+    @functools.wraps(function)
+    def wrapper(*args, **kwargs):
+        return function(*args, **{**kwargs, "span": Span(**kwargs.get("span", {"trace": None}))})
+
+    return wrapper
+
+
+@pytest.mark.slow
+def test_decorator_converts_an_argument_whose_type_cannot_be_stored():
+    app = Redrive()
+
+    @app.task
+    @restoring_span
+    def notify(user: int, span: Span, copies: int = 1):
+        return [user, span.trace == ID, copies]
+
+    with Sandbox(app) as box:
+        jobs = [notify.enqueue(7, span={"trace": ID}, copies=2), notify.enqueue(7)]
+        box.drain()
+        assert [job.result() for job in jobs] == [[7, True, 2], [7, False, 1]]
+    with pytest.raises(PayloadInvalid, match="span"):
+        notify.spec(7, span=Span(ID))
+
+
 def test_unknown_keyword_is_rejected():
     with pytest.raises(TypeError, match="'usr'"):
         Redrive().task(as_first(first)).spec(ID, ID, usr=ID)

@@ -84,7 +84,8 @@ class Arguments:
         payload: dict[str, Any] = {}
         tags: dict[str, Any] = {}
         for member, value in self._bind(args, kwargs).items():
-            payload[member], member_tags = self._codecs[member].dump_tagged(value)
+            codec = self._codecs.get(member) or self._injected_codecs[member]
+            payload[member], member_tags = codec.dump_tagged(value)
             if member_tags is not None:
                 tags.update(member_tags if member == _KWARGS else {member: member_tags})
         extra = payload.pop(_KWARGS, {})
@@ -95,7 +96,10 @@ class Arguments:
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Return a call's values by payload key. Raises ``TypeError`` if they do not fit the parameters."""
         signature = self._signature_without_injected if self._may_inject else self.signature
-        unnamed = {}
+        unnamed, converted = {}, {}
+        if self._may_inject:
+            converted = {name: value for name, value in kwargs.items() if name in self._injected_codecs}
+            kwargs = {name: value for name, value in kwargs.items() if name not in converted}
         try:
             try:
                 bound = signature.bind(*args, **kwargs).arguments
@@ -106,12 +110,13 @@ class Arguments:
                 signature.bind_partial(*args, **kwargs)
                 bound, unnamed = signature.bind_partial(**kwargs).arguments, {_ARGS: args} if args else {}
         except TypeError as exc:
-            injected = ", ".join(sorted(self.signature.parameters.keys() - signature.parameters.keys()))
-            note = f" ({injected} cannot be stored as JSON, so a decorator must supply it)" if injected else ""
+            injected = ", ".join(sorted(self._injected_codecs))
+            note = f" (the type of {injected} cannot be stored, so omit it or pass it by keyword)" if injected else ""
             raise TypeError(f"{self._function.__name__}(): {exc}{note}") from None
-        return {
+        named = {
             member: bound[parameter.name] for member, parameter in self._parameters.items() if parameter.name in bound
-        } | unnamed
+        }
+        return named | unnamed | converted
 
     def stored_form(self, name: str, value: Any) -> Any:
         """Return the JSON form of one argument, or the value itself if the argument is not valid."""
@@ -137,6 +142,8 @@ class Arguments:
         for name, stored in payload.items():
             if name in codecs:
                 kwargs[name] = codecs[name].load(stored, tags.get(name))
+            elif name in self._injected_codecs:
+                kwargs[name] = self._injected_codecs[name].load(stored, tags.get(name))
             elif _KWARGS in codecs:
                 kwargs.update(codecs[_KWARGS].load({name: stored}, {name: tags[name]} if name in tags else None))
         if self._may_inject:
@@ -148,7 +155,9 @@ class Arguments:
     def _call_with_gaps(self, values: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
         """Build a call that leaves out the omitted arguments, so that a decorator can supply them."""
         rest, kwargs = values.pop(_ARGS, []), dict(values)
-        args = [kwargs.pop(name) for name in takewhile(values.__contains__, (name for name, _ in self._positional))]
+        by_position = values.keys() - self._injected_codecs.keys()  # a decorator converts an argument by its keyword
+        leading = takewhile(by_position.__contains__, (name for name, _ in self._positional))
+        args = [kwargs.pop(name) for name in leading]
         needs_positions = (rest and _ARGS in self._parameters) or any(
             self._parameters[name].kind is Parameter.POSITIONAL_ONLY for name in kwargs.keys() & self._parameters.keys()
         )
@@ -161,8 +170,7 @@ class Arguments:
         """Raise :class:`PayloadInvalid` if a payload lacks a required argument or has an unknown one."""
         missing = self._required - payload.keys()
         if missing and self._may_inject:
-            injected = self.signature.parameters.keys() - self._signature_without_injected.parameters.keys()
-            missing = missing - injected if injected else set()
+            missing = missing - self._injected_codecs.keys() if self._injected_codecs else set()
         if missing:
             raise PayloadInvalid(f"{', '.join(sorted(missing))}: required argument is missing", param="payload")
         for name in payload:
@@ -177,6 +185,11 @@ class Arguments:
         """The signature without the parameters that only a decorator can supply, or :attr:`signature` if none."""
         stored = [parameter for member, parameter in self._parameters.items() if member in self._codecs]
         return self.signature if len(stored) == len(self._parameters) else self.signature.replace(parameters=stored)
+
+    @cached_property
+    def _injected_codecs(self) -> dict[str, Codec | ScalarCodec]:
+        """Codecs for the parameters whose type cannot be stored, for a value that a decorator converts to that type."""
+        return {name: create_codec(name, Any) for name in self._parameters if name not in self._codecs}
 
     @cached_property
     def _codecs(self) -> dict[str, Codec | ScalarCodec]:
