@@ -282,6 +282,21 @@ def test_worker_processes_discover_tasks_and_select_queues(project: Project) -> 
     assert project.shell(GROUPS) == "email isolated typed"
 
 
+@pytest.mark.slow
+def test_task_module_that_cannot_be_imported_is_named_by_its_dotted_path(on_sqlite: Project) -> None:
+    package = on_sqlite.folder / "exports"
+    (package / "old").mkdir(parents=True)
+    (package / "__init__.py").touch()
+    (package / "old" / "__init__.py").touch()
+    (package / "old" / "v3.py").write_text("from json import removed_name\n")
+    on_sqlite.settings = {"TASK_MODULES": ["exports"]}
+    problem = "the task module exports.old.v3 cannot be imported: ImportError at v3.py:1"
+    report = on_sqlite.manage("check", status=1)
+    assert "redrive.E002" in report
+    assert problem in report
+    assert problem in " ".join(on_sqlite.manage("redrive", "worker", "--burst", status=2).split())
+
+
 @pytest.mark.parametrize("host", ["db.test", "/run/postgresql", "::1"], ids=["name", "socket", "ipv6"])
 @pytest.mark.full_except("socket")
 def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str) -> None:

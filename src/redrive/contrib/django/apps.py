@@ -10,6 +10,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 from django.core.management import CommandError
+from django.db import DatabaseError
 from django.db.backends.signals import connection_created
 from django.db.models.signals import pre_migrate
 from django.urls import NoReverseMatch, reverse
@@ -17,9 +18,10 @@ from django.urls import NoReverseMatch, reverse
 from redrive.contrib.django import test_database
 from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.conf import Config, read_config
+from redrive.contrib.django.discovery import import_task_modules
 from redrive.contrib.django.tenant_schemas import has_tenant_backend
 from redrive.domain.hints import HintBuilder
-from redrive.errors import RedriveError
+from redrive.errors import ConfigError, LedgerError, RedriveError
 from redrive.hints import set_default_program
 from redrive.ledger import opening
 from redrive.ledger.migrate import environment_mismatch
@@ -45,6 +47,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         checks.register(_check_driver)
         checks.register(_check_ledger_version, checks.Tags.database)
         checks.register(_check_environment)
+        checks.register(_check_task_modules)
         checks.register(_check_retention, deploy=True)
         checks.register(_check_console_urls, checks.Tags.urls)
         connection_created.connect(_leave_checkpoints_to_redrive)
@@ -153,6 +156,17 @@ def _check_environment(databases: Collection[str] | None = None, **_: object) ->
     error = environment_mismatch(stored, app.environment, opening.path(url) or opening.redact_url(url))
     hint = HintBuilder(program=MANAGE_COMMAND).apply(error.hint or "")
     return [checks.Error(f"redrive's {error.message}.", hint=hint, id="redrive.E001")]
+
+
+def _check_task_modules(**_: object) -> list[Any]:
+    """Report a task module that would stop every worker at start-up."""
+    try:
+        import_task_modules()
+    except ConfigError as exc:
+        if isinstance(exc.__cause__, DatabaseError | LedgerError):
+            return []  # migrate must be able to create the tables that the module reads
+        return [checks.Error(f"redrive's workers cannot start: {exc.message}.", hint=exc.hint, id="redrive.E002")]
+    return []
 
 
 def _check_retention(**_: object) -> list[Any]:

@@ -13,6 +13,8 @@ from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
 from redrive.contrib.django.application import app
+from redrive.errors import ConfigError, RedriveError
+lazy from redrive.jobs.tasks.lazy_imports import describe_import_error
 
 _log = logging.getLogger("redrive.django")
 
@@ -42,11 +44,12 @@ def import_task_modules() -> None:
             try:
                 _import_tree(f"{config.name}.tasks")
                 modules.append(config.name)
-            except ModuleNotFoundError as exc:
+            except ConfigError as exc:
                 # Third-party apps often ship tasks for an optional dependency, such as Celery.
-                if {"site-packages", "dist-packages"}.isdisjoint(Path(config.path).parts):
+                is_third_party = not {"site-packages", "dist-packages"}.isdisjoint(Path(config.path).parts)
+                if not (is_third_party and isinstance(exc.__cause__, ModuleNotFoundError)):
                     raise
-                _log.warning("skipping %s.tasks, which needs the module %s", config.name, exc.name)
+                _log.warning("skipping %s.tasks, which needs the module %s", config.name, exc.__cause__.name)
     for name in app.config.task_modules:
         _import_tree(name)
     if isinstance(urls := getattr(settings, "ROOT_URLCONF", None), str):
@@ -56,6 +59,21 @@ def import_task_modules() -> None:
 
 
 def _import_tree(name: str) -> None:
-    for module in pkgutil.iter_modules(getattr(import_module(name), "__path__", ())):
+    """Import a module and its submodules other than tests, or raise :class:`ConfigError` with the one that failed."""
+    try:
+        package = import_module(name)
+    except Exception as exc:
+        raise ConfigError(
+            f"the task module {name} cannot be imported: {_describe(exc)}",
+            hint="fix the module, or delete it if it is unused; workers import every submodule of a tasks package",
+        ) from exc
+    for module in pkgutil.iter_modules(getattr(package, "__path__", ())):
         if module.name not in ("__main__", "conftest", "tests") and not module.name.startswith("test_"):
             _import_tree(f"{name}.{module.name}")
+
+
+def _describe(exc: Exception) -> str:
+    if isinstance(exc, ModuleNotFoundError) and exc.name:
+        return f"there is no module {exc.name!r}"
+    # Unlike the application's own exceptions, redrive's contain no secrets.
+    return str(exc) if isinstance(exc, RedriveError) else describe_import_error(exc)
