@@ -217,7 +217,7 @@ def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
 def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     first, second, *_ = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
     assert "--reason" in run("cancel", "--dead", first).err
-    assert "redrive cancel --dead dlv_..." in run("cancel", "--dead", "--reason", "test data").err
+    assert "a dead letter's delivery ID, or set --destination" in run("cancel", "--dead", "--reason", "test data").err
     assert run("cancel", "--dead", first, "--reason", "test data").code == 3  # nobody is there to be asked
     assert "discarded 1 dead letter" in ok("cancel", "--dead", first, "--reason", "test data", "--yes").err
     with Redrive() as app:

@@ -45,7 +45,7 @@ def select_cancellation(
     if options.get("dead") and not target.ids and not target.filters:  # the usual hint would select waiting work
         raise InvalidInput(
             "select dead letters with either IDs or filters",
-            hint="for example, set `destination`, or run: redrive cancel --dead dlv_... --reason TEXT",
+            hint="for example, pass a dead letter's delivery ID, or set `destination`",
         )
     require_selection(target)
     if failure_id := sole_id(target.ids, "flr"):
