@@ -8,6 +8,7 @@ HTTP client, CLI or web framework.
 lazy from redrive.app import Redrive
 lazy from redrive.domain.actor import Actor, Role
 lazy from redrive.domain.breaker import BreakerRules
+lazy from redrive.domain.failure import Failure
 lazy from redrive.domain.identity import UNIQUE
 lazy from redrive.domain.policy import Jitter, OnUnknown, Policy
 lazy from redrive.domain.signals import NoOp, Permanent, Retry, Signal, Snooze, Unknown
@@ -82,6 +83,7 @@ __all__ = [
     "EndpointTemplate",
     "EnvironmentMismatch",
     "Event",
+    "Failure",
     "Forbidden",
     "ForbiddenAddress",
     "InvalidInput",

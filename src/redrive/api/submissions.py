@@ -157,6 +157,7 @@ class NewJob(_Body):
     timeout: Duration | None = None
     retry_on: Annotated[_Texts, AfterValidator(tuple)] | None = None
     metadata: Any = None
+    on_failure: Text | None = None
     sensitive: bool = False
 
 

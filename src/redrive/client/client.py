@@ -329,7 +329,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
     for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:
             timing[name] = f"{duration_us(duration, name)}us"
-    options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata)
+    options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata, spec.on_failure)
     fields = {
         "handler": spec.handler,
         "destination": spec.destination,
@@ -338,6 +338,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
         "pool": options.pool,
         "sensitive": spec.sensitive or None,
         "retry_on": options.retry_on,
+        "on_failure": options.on_failure,
         "metadata": options.metadata and json.loads(options.metadata),
     }
     nullable = {"key": _encode_key(spec.key), "payload": spec.payload}

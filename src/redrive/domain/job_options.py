@@ -6,11 +6,11 @@ The headers of a consumed broker message are stored here too, so that they take 
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from redrive.domain.payload import canonical_json
 from redrive.domain.pools import DEFAULT_POOL, check_pool
-from redrive.domain.values import duration_us
+from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 MAX_METADATA_BYTES: Final = 4096
@@ -21,6 +21,12 @@ _MAIN: Final = "__main__."
 
 RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
 """Exception classes, or their names as a traceback prints them."""
+
+
+class NamedTask(Protocol):
+    """A function that is registered with ``@app.task``."""
+
+    name: str
 
 
 class UnsetPriority(int):
@@ -44,11 +50,21 @@ class JobOptions(NamedTuple):
     """When an ``after_delete`` job was checked for reuse, and how to check it again. Empty if it needs no check."""
     swept_tenant: str | None = None
     """The tenant whose rows a sweep's job concerns, if the job is stored under another name."""
+    on_failure: str | None = None
+    callbacks: tuple[str, ...] | None = None
+    """The failure callbacks that this job is or descends from. Its own failure enqueues none of them again."""
+    failure: str | None = None
+    """In a failure callback, a JSON object with the fields of ``Failure`` and the failed job's envelope version."""
 
     @property
     def named_pool(self) -> str | None:
         """The job's pool, or None for the default pool."""
         return None if self.pool == DEFAULT_POOL else self.pool
+
+    @property
+    def for_new_call(self) -> JobOptions:
+        """The options that a replacement can inherit. It descends from its own caller's failure callbacks."""
+        return self._replace(callbacks=None)
 
     def over(self, earlier: JobOptions) -> JobOptions:
         """Return these options, with those of an ``earlier`` job in place of the unset ones."""
@@ -58,7 +74,9 @@ class JobOptions(NamedTuple):
 NO_OPTIONS: Final = JobOptions()
 
 
-def check_options(pool: object, timeout: Any, retry_on: object, metadata: object) -> JobOptions:
+def check_options(
+    pool: object, timeout: Any, retry_on: object, metadata: object, on_failure: object = None
+) -> JobOptions:
     """Validate the options of an enqueue call, or raise :class:`InvalidInput`."""
     timeout_us = None if timeout is None else duration_us(timeout, "timeout")
     if timeout_us == 0:
@@ -68,7 +86,20 @@ def check_options(pool: object, timeout: Any, retry_on: object, metadata: object
         timeout_us,
         None if retry_on is None else check_retry_on(retry_on),
         None if metadata is None else _encode_metadata(metadata),
+        on_failure=None if on_failure is None else callback_name(on_failure),
     )
+
+
+def callback_name(on_failure: object) -> str:
+    """Return the name of the task or handler in ``on_failure``, or raise :class:`InvalidInput`."""
+    name = getattr(on_failure, "name", on_failure)
+    if not isinstance(name, str) or getattr(on_failure, "_options", None):
+        raise InvalidInput(
+            "on_failure must be a task without using(), or the name of a task or handler",
+            param="on_failure",
+            hint="register the callback with @app.task, and set its options there",
+        )
+    return check_slug(name, "on_failure")
 
 
 def check_priority(priority: object) -> int:
@@ -144,9 +175,8 @@ def decode_options(text: str) -> tuple[JobOptions, int]:
 
 def _parse_options(text: str) -> tuple[JobOptions, int]:
     fields = json.loads(text)
-    retry_on = fields.get("retry_on")
-    retried = None if retry_on is None else tuple(retry_on)
-    options = JobOptions._make(map(fields.get, JobOptions._fields))._replace(retry_on=retried)
+    values = map(fields.get, JobOptions._fields)
+    options = JobOptions._make(tuple(value) if isinstance(value, list) else value for value in values)
     return options, fields["priority"]
 
 

@@ -131,12 +131,15 @@ class ReapResult:
 
 
 class HandlerDefaults(NamedTuple):
-    """The retry policy and envelope version for a handler's new jobs, and whether the handler is idempotent."""
+    """The settings of a handler that other processes read from the ledger."""
 
     handler: str
     envelope_version: int
     policy: ResolvedPolicy
     idempotent: bool = False
+    on_failure: str | None = None
+    pool: str | None = None
+    priority: int = 2
 
 
 class RenewalResult(NamedTuple):

@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol
 
+from redrive.domain.delivery import EnqueueResult, NewDelivery
+
 Row = tuple[Any, ...]
 Params = Sequence[Any]
 Dialect = Literal["sqlite", "postgres"]
@@ -23,6 +25,11 @@ class Tx(Protocol):
     @property
     def after_commit(self) -> list[Callable[[], None]]:
         """Callbacks to run after the commit. They never run if the application owns and commits the transaction."""
+        ...
+
+    @property
+    def ledger(self) -> Enqueuer | None:
+        """The ledger that opened this write transaction. None in an application's transaction."""
         ...
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
@@ -48,6 +55,13 @@ class Tx(Protocol):
     def refused(self, exc: Exception) -> bool:
         """Return whether ``exc`` is a violation of a CHECK constraint, trigger or unique index."""
         ...
+
+
+class Enqueuer(Protocol):
+    """The methods of :class:`~redrive.ledger.base.Ledger` with which a state transition creates a job."""
+
+    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]: ...
+    def announce(self) -> None: ...
 
 
 class Savepoint(Protocol):

@@ -11,7 +11,7 @@ from typing import Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
+from redrive.domain.job_options import NamedTask, RetryOn, callback_name, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.pools import check_pool
 from redrive.domain.schedule import Schedule
@@ -132,6 +132,7 @@ class HandlerRegistry(Producer):
         pool: str | None = None,
         priority: int = 2,
         retry_on: RetryOn | None = None,
+        on_failure: NamedTask | str | None = None,
     ) -> Callable[[F], F]:
         """Register a sync or async function ``(context, payload)`` as a job handler.
 
@@ -165,6 +166,8 @@ class HandlerRegistry(Producer):
             priority: The priority of new jobs, from 0 (highest) to 3. Defaults to 2.
             retry_on: The only exception classes to retry, with their subclasses. Other exceptions dead-letter the job.
                 By default, every exception is retried.
+            on_failure: The task, or the name of a task or handler, to enqueue when a job becomes a dead letter. It gets
+                the job's arguments and a :class:`Failure`.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -197,6 +200,7 @@ class HandlerRegistry(Producer):
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
         pool, priority = None if pool is None else check_pool(pool), check_priority(priority)
         retried = None if retry_on is None else check_retry_on(retry_on)
+        callback = None if on_failure is None else callback_name(on_failure)
         payload_decoders = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
         job_ledger = JobLedger(lambda: self.ledger, lambda: self._random())
@@ -235,6 +239,8 @@ class HandlerRegistry(Producer):
                 pool=pool,
                 priority=priority,
                 retry_on=retried,
+                on_failure=callback,
+                peers=self._handlers,
             )
             return function
 

@@ -10,19 +10,23 @@ from redrive.errors import ConfigError
 from redrive.runtime.backlog import pool_routes
 from redrive.runtime.internals import AppInternals
 from redrive.runtime.periodic import schedules_retention
+from redrive.worker.jobs import check_callback
 
 
 def select_handlers(app: AppInternals) -> list[str]:
     """Register the built-in handlers that schedules need, and return the names of the handlers that workers run.
 
     Raises:
-        ConfigError: A name or pattern matches no handler, every handler is excluded, or the target of ``alerts`` is
-            missing.
+        ConfigError: A name or pattern matches no handler, every handler is excluded, or the target of ``alerts`` or
+            ``on_failure`` is unusable.
         SecretUnavailable: ``proxy`` refers to a missing or malformed URL.
     """
     app.signing.proxy.choose()
     if app.alerts is not None and not app.is_sandboxed:
         resolve_alert_target(app.alerts, app.job_handlers)
+    for job in app.job_handlers.values():
+        if job.on_failure is not None:
+            check_callback(job.name, job.on_failure, app.job_handlers)
     if schedules_retention(app):
         app.cleanup_policies._serve_schedules()
     settings, names = app.worker_settings, [*sorted(app.job_handlers), WEBHOOK]

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, Final, TypedDict, cast
 
-from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
+from redrive.domain.job_options import NamedTask, RetryOn, callback_name, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import check_pool
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
@@ -33,12 +33,13 @@ class TaskDefaults(TypedDict, total=False):
     pool: str | None
     priority: int
     retry_on: RetryOn | None
+    on_failure: NamedTask | str | None
 
 
 _FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate", "sensitive")
 _POLICY_OPTIONS: Final = ("policy", "max_attempts", "unknown")
 _BUILT_IN: Final[Mapping[str, Any]] = {
-    **dict.fromkeys(("timeout", "outcomes", "pool", "retry_on")),
+    **dict.fromkeys(("timeout", "outcomes", "pool", "retry_on", "on_failure")),
     **dict.fromkeys(_FLAGS, False),
     "priority": 2,
 }
@@ -64,6 +65,7 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
         ("outcomes", check_outcomes),
         ("pool", check_pool),
         ("retry_on", check_retry_on),
+        ("on_failure", callback_name),
     ):
         if defaults.get(name) is not None:
             check(defaults[name])

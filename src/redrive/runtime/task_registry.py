@@ -6,6 +6,7 @@ from typing import Any, Concatenate, Final, Protocol, Unpack, cast, overload
 
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.envelope import Undecodable, payload_hash
+from redrive.domain.job_options import options_of
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
@@ -18,12 +19,14 @@ from redrive.jobs.tasks.options import check_options
 from redrive.jobs.tasks.scalar_codec import dump_object
 from redrive.jobs.tasks.task import Task, build_handler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.ledger.tables.pools import stored_options
 from redrive.process.argument_types import parameter_names
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.context import Context
-from redrive.worker.jobs import HandlerOptions
+from redrive.worker.jobs import HandlerOptions, check_callback
 lazy from redrive.domain.recovery_rules import RecoveryRules
 lazy from redrive.jobs.producer.scheduled_events import scheduled_event
+lazy from redrive.ledger.queries.timeline import resolve_seq
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.ledger.tables.event_targets import resolve_destinations
 lazy from redrive.operations.cancel.single import cancel_delivery
@@ -91,8 +94,11 @@ class TaskRegistry(HandlerRegistry):
             existing = self._handlers.get(task.name)
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(build_handler(task))
+                self._handlers[task.name].arguments = task._arguments
                 self._handlers[task.name].dump_result = task._returns.dump
                 self._handlers[task.name].check_arguments = task._arguments.load
+                if (callback := self._handlers[task.name].on_failure) in self._handlers:  # else when a worker starts
+                    check_callback(task.name, callback, self._handlers)
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
@@ -106,7 +112,8 @@ class TaskRegistry(HandlerRegistry):
         handler = self._handlers.get(view.handler)
         if handler is not None and handler.check_arguments is not None and isinstance(request, EnqueueRequest):
             (job,), decoders = request.items, handler.decoders
-            if job.envelope_version in decoders.versions:  # otherwise another release of the application runs it
+            # Another release runs a job with an unknown version, and a failure callback has another task's arguments.
+            if job.envelope_version in decoders.versions and not self._is_failure_callback(view.id):
                 try:
                     body, content_type = canonical_json(payload), original_type(job.content_type)
                     digest = payload_hash(content_type, body)
@@ -115,6 +122,10 @@ class TaskRegistry(HandlerRegistry):
                     hint = f"nothing was changed; pass a JSON object with the arguments of {view.handler}"
                     raise PayloadInvalid(str(error), param="payload", hint=hint) from None
         return request
+
+    def _is_failure_callback(self, delivery_id: str) -> bool:
+        options = self.ledger.read_sync(lambda tx: stored_options(tx, resolve_seq(tx, delivery_id)))
+        return options_of(options).failure is not None
 
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise if the schedule's handler or destination is unknown, or its payload is invalid."""

@@ -8,6 +8,7 @@ from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
+from redrive.domain.failure import Failure
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.job_options import metadata_of, options_of
 from redrive.domain.message import MessageMetadata, decode_metadata
@@ -94,6 +95,7 @@ class Context:
         "_close_in",
         "_close_in_async",
         "_control",
+        "_failure",
         "_guard",
         "_has_progress",
         "_has_stopped",
@@ -122,6 +124,7 @@ class Context:
         """The outcome recorded in that way, if any."""
         self._control = control
         """Encodes results, stores progress and checks for cancellation."""
+        self._failure: Failure | None = None
         self._has_progress = self._has_stopped = self._cancelled = False
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
@@ -175,6 +178,11 @@ class Context:
     def message(self) -> MessageMetadata:
         """A copy of a consumed broker message's headers, properties and routing key. Empty if none were stored."""
         return decode_metadata(options_of(self._lease.options).message)
+
+    @property
+    def failure(self) -> Failure | None:
+        """The failure that this job handles as an ``on_failure`` callback, or None in any other job."""
+        return self._failure
 
     @property
     def generation(self) -> int:

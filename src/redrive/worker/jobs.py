@@ -4,22 +4,24 @@ import asyncio
 import contextvars
 import functools
 import inspect
+import json
 import logging
 import time
 import traceback
 import warnings
 import weakref
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, Final, TypedDict
+from typing import Any, Final, Protocol, TypedDict
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
+from redrive.domain.failure import Failure
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import RetryOn, options_of
+from redrive.domain.job_options import NamedTask, RetryOn, options_of
 from redrive.domain.outcome import (
     DELIVERED,
     OWN_FAULT,
@@ -105,6 +107,14 @@ class HandlerOptions(TypedDict, total=False):
     pool: str | None
     priority: int
     retry_on: RetryOn | None
+    on_failure: NamedTask | str | None
+
+
+class TaskParameters(Protocol):
+    """The parameters of a task, as far as failure callbacks need them."""
+
+    def defaults(self) -> dict[str, Any]: ...
+    def missing_from(self, failed: Any) -> list[str]: ...
 
 
 class JobHandler:
@@ -140,6 +150,8 @@ class JobHandler:
         pool: str | None = None,
         priority: int = 2,
         retry_on: tuple[str, ...] | None = None,
+        on_failure: str | None = None,
+        peers: Mapping[str, JobHandler] = frozendict(),
     ) -> None:
         """Store a job function with its options and its callbacks to the ledger.
 
@@ -158,6 +170,10 @@ class JobHandler:
         self.priority = priority
         self._retry_on = retry_on
         """The names of the only exception classes to retry, or None for all."""
+        self.on_failure = on_failure
+        self._peers = peers
+        """The application's handlers, whose payloads this one gets if it is their failure callback."""
+        self.arguments: TaskParameters | None = None
         self.decoders = decoders
         self.write_version = write_version
         self.confirm = confirm
@@ -222,7 +238,9 @@ class JobHandler:
     @property
     def grant(self) -> HandlerDefaults:
         """The settings that a worker stores in the ledger when it starts."""
-        return HandlerDefaults(self.name, self.write_version, self.policy, self.idempotent)
+        return HandlerDefaults(
+            self.name, self.write_version, self.policy, self.idempotent, self.on_failure, self.pool, self.priority
+        )
 
     def timeout_of(self, lease: Lease) -> float | None:
         """Return an attempt's time limit in seconds: the job's own, or else the handler's."""
@@ -234,9 +252,12 @@ class JobHandler:
     async def execute(self, lease: Lease, guard: LeaseGuard, call: Call | None = None) -> Outcome | None:
         """Run one attempt. ``call`` replaces calling the function in this process."""
         call = call or self._call
+        failure = None if lease.options is None else self._failure_of(lease)
         try:
-            payload = self.decoders.decode(
-                lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
+            payload = (
+                self.decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
+                if failure is None
+                else failure.arguments
             )
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
@@ -246,6 +267,7 @@ class JobHandler:
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
         context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
+        context._failure = failure
         if lease.fence > 1 and self._control is not None and lease.handler in self._control.checkpoints.handlers:
             context._saved = await self._control.checkpoints.load_async(lease)  # so that `saved` does not block
         HANDLER.set(self.name)
@@ -261,6 +283,18 @@ class JobHandler:
             RUNNING_JOB.set(None)
             if context._has_progress and self._control is not None:
                 await self._control.flush_progress(lease)
+
+    def _failure_of(self, lease: Lease) -> Failure | None:
+        """Return the failure that a callback handles. It runs even if the payload is the reason for that failure."""
+        if (stored := options_of(lease.options).failure) is None:
+            return None
+        fields = json.loads(stored)
+        version, decoders = fields.pop("envelope_version"), self._peers.get(fields["task"], self).decoders
+        try:
+            arguments = decoders.decode(version, lease.content_type, lease.payload, lease.payload_hash)
+        except Undecodable:
+            arguments = None
+        return Failure(**fields, arguments=arguments)
 
     async def refusal(self, lease: Lease) -> Outcome | None:
         """Return the outcome of a job that :attr:`screen` stops, or that was paused during a slow check."""
@@ -577,6 +611,23 @@ class _TimedOut(Exception):
     def as_error(self) -> TimeoutError:
         """Return a ``TimeoutError`` with the frames in which an async handler was cancelled, if it was."""
         return TimeoutError().with_traceback(None if self.__cause__ is None else self.__cause__.__traceback__)
+
+
+def check_callback(task: str, callback: str, handlers: Mapping[str, JobHandler]) -> None:
+    """Raise :class:`ConfigError` if a task's failure callback is not registered, or needs an argument that it lacks."""
+    if callback not in handlers:
+        raise ConfigError(
+            f"on_failure of {task} names {callback!r}, but this application has no such task or handler",
+            param="on_failure",
+            hint="correct the name, or import the module that registers it",
+        )
+    needed, given = handlers[callback].arguments, handlers[task].arguments
+    if needed is not None and given is not None and (missing := needed.missing_from(given)):
+        raise ConfigError(
+            f"the failure callback {callback} requires {', '.join(missing)}, which {task} does not take",
+            param="on_failure",
+            hint="use the task's parameter names, add a default, or annotate the parameter as redrive.Failure",
+        )
 
 
 def is_async(function: Callable[..., Any]) -> bool:

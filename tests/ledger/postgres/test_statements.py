@@ -177,6 +177,7 @@ KEYED: dict[str, list[Any]] = {
     "attempt_find": [5, 1],
     "attempt_span": [5, 0],
     "attempts": [5],
+    "callback_source": [5, 0],
     "cancel_request": [5],
     "cancel_waiting": [5],
     "dead_letters": [5],

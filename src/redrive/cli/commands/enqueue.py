@@ -164,6 +164,10 @@ def enqueue(
         str | None,
         typer.Option("--metadata", help="JSON object of up to 4 KiB for middleware and the handler", metavar="JSON"),
     ] = None,
+    on_failure: Annotated[
+        str | None,
+        typer.Option("--on-failure", help="Handler to enqueue if the job becomes a dead letter", metavar="NAME"),
+    ] = None,
     sensitive: Annotated[
         bool, typer.Option("--sensitive", help="Encrypt the payload, and erase it after the job succeeds")
     ] = False,
@@ -205,6 +209,7 @@ def enqueue(
             timeout=timeout,
             retry_on=retry_on or None,
             metadata=None if metadata is None else _parse_metadata(metadata),
+            on_failure=on_failure,
             sensitive=sensitive,
         )
     except UnknownHandler as exc:

@@ -74,6 +74,8 @@ class TimelineRow(NamedTuple):
     tone: str = ""
     lead: str = ""
     """The row's text."""
+    related: str | None = None
+    """The ID of the job that enqueued this one, or of its failure callback."""
 
 
 class TimelineItem(NamedTuple):
@@ -314,7 +316,8 @@ def _headline(explanation: Explanation, now: int) -> Headline:
 def _entry_row(entry: TimelineEntry, now: int) -> TimelineRow:
     kind = "open" if entry.kind in ("reserved", "leased") else ""
     icon, tone = _ICONS.get(entry.facts.get("outcome", entry.kind), ("", ""))
-    return TimelineRow(kind, "", entry.at, icon, tone, capitalize_first(shorten_timestamps(entry.text, now)))
+    related = entry.facts.get("reason" if entry.kind == "callback_enqueued" else "parent_delivery")
+    return TimelineRow(kind, "", entry.at, icon, tone, capitalize_first(shorten_timestamps(entry.text, now)), related)
 
 
 def _timeline_items(

@@ -14,7 +14,7 @@ from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import QUEUE_PREFIX, SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
+from redrive.domain.job_options import DEFAULT_PRIORITY, NamedTask, RetryOn, UnsetPriority, check_options
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
@@ -27,6 +27,7 @@ lazy from redrive.worker.jobs import JobHandler
 _JSON: Final = "application/json"
 _NOT_HELD: Final = HoldReason.NONE
 _NO_CHANGES: Final = Policy()
+_UNSET_OPTIONS: Final = (None,) * 5
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
 
@@ -64,6 +65,7 @@ class EnqueueOptions(TypedDict, total=False):
     timeout: float | timedelta | str | None
     retry_on: RetryOn | None
     metadata: Mapping[str, Any] | None
+    on_failure: NamedTask | str | None
     sensitive: bool
 
 
@@ -99,6 +101,8 @@ class JobSpec:
         retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
             handler's.
         metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
+        on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
+            the handler's.
         sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
             succeeds or is cancelled. False does not override a sensitive handler.
     """
@@ -123,6 +127,7 @@ class JobSpec:
     timeout: float | timedelta | str | None = field(default=None, kw_only=True)
     retry_on: RetryOn | None = field(default=None, kw_only=True)
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
+    on_failure: NamedTask | str | None = field(default=None, kw_only=True)
     sensitive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
@@ -224,8 +229,8 @@ def _check_handler(name: str, known: JobHandler | None, allow_unknown: bool) -> 
 def _apply_options(spec: JobSpec, known: JobHandler | None, delivery: NewDelivery) -> NewDelivery:
     """Validate and add the job's execution, merge and ordering options, which most jobs do not have."""
     pool = known.pool if spec.pool is None and known is not None else spec.pool
-    if pool is not None or spec.timeout is not None or spec.retry_on is not None or spec.metadata is not None:
-        delivery = delivery.with_options(check_options(pool, spec.timeout, spec.retry_on, spec.metadata))
+    if (options := (pool, spec.timeout, spec.retry_on, spec.metadata, spec.on_failure)) != _UNSET_OPTIONS:
+        delivery = delivery.with_options(check_options(*options))
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
     if spec.lock is not None or spec.sequence is not None or spec.on_dead is not None:

@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol, Self, Unpack, cast
 from redrive import tracing
 from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
 from redrive.domain.identity import from_text
+from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.sensitive import is_encrypted
 from redrive.domain.values import check_label, check_slug
@@ -37,7 +38,7 @@ from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.ownership import own_job
 from redrive.process.threads import call_within
-from redrive.worker.jobs import JobHandler
+from redrive.worker.jobs import JobHandler, check_callback
 from redrive.worker.middleware import Chain
 from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.access.dry_run import DryRunLedger
@@ -450,9 +451,16 @@ class Producer(SubmitMixin):
                 for spec in specs
             ]
         )
+        for item in items:
+            if item.options is not None and item.options.on_failure is not None and not allow_unknown:
+                check_callback(item.handler, item.options.on_failure, handlers)
         if (parent_job := own_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
+            if callbacks := options_of(parent_job._lease.options).callbacks:
+                items = [
+                    item.with_options((item.options or NO_OPTIONS)._replace(callbacks=callbacks)) for item in items
+                ]
             if self._write_observer is not None:
                 items = list(map(self._write_observer.adjust_child, items))
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest

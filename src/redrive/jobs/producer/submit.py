@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
+from redrive.domain.job_options import DEFAULT_PRIORITY, NamedTask, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
@@ -62,6 +62,7 @@ class SubmitMixin(ReportsWrongTypes):
         timeout: float | timedelta | str | None = None,
         retry_on: RetryOn | None = None,
         metadata: Mapping[str, Any] | None = None,
+        on_failure: NamedTask | str | None = None,
         sensitive: bool = False,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
@@ -100,6 +101,8 @@ class SubmitMixin(ReportsWrongTypes):
             retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
                 handler's.
             metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
+            on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
+                the handler's.
             sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
                 succeeds or is cancelled. False does not override a sensitive handler.
 
@@ -134,6 +137,7 @@ class SubmitMixin(ReportsWrongTypes):
             timeout=timeout,
             retry_on=retry_on,
             metadata=metadata,
+            on_failure=on_failure,
             sensitive=sensitive,
         )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]

@@ -4,12 +4,14 @@ import contextlib
 import inspect
 import typing
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import cached_property
 from inspect import Parameter
 from itertools import takewhile
 from types import GenericAlias, SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
+from redrive.domain.failure import Failure
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.jobs.tasks.decorators import accepts, may_inject
 from redrive.jobs.tasks.scalar_codec import ScalarCodec, create_codec, preload_codec
@@ -128,8 +130,8 @@ class Arguments:
         except KeyError, PayloadInvalid:
             return value
 
-    def load(self, payload: Any) -> tuple[list[Any], dict[str, Any]]:
-        """Return the positional and keyword arguments in a payload. Raises :class:`PayloadInvalid`."""
+    def load(self, payload: Any, given: Mapping[str, Any] = _NO_TAGS) -> tuple[list[Any], dict[str, Any]]:
+        """Return the positional and keyword arguments in a payload and in ``given``. Raises :class:`PayloadInvalid`."""
         tags: Mapping[str, Any] = _NO_TAGS
         if payload is None:
             payload = {}
@@ -137,8 +139,8 @@ class Arguments:
             raise PayloadInvalid("the payload of a task must be a JSON object of arguments", param="payload")
         if payload.keys() != self._required:
             payload, tags = split_tags(payload)
-            self._check_names(payload)
-        codecs, kwargs = self._codecs, {}
+            self._check_names({**payload, **given})
+        codecs, kwargs = self._codecs, {**given}
         for name, stored in payload.items():
             if name in codecs:
                 kwargs[name] = codecs[name].load(stored, tags.get(name))
@@ -151,6 +153,38 @@ class Arguments:
         args = [kwargs.pop(name, default) for name, default in self._positional]
         args += kwargs.pop(_ARGS, ())
         return args, kwargs
+
+    def load_failure(self, failure: Failure, defaults: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+        """Return a failure callback's arguments. ``defaults`` are those of the failed task. See :meth:`load`."""
+        payload = {}
+        if isinstance(failure.arguments, dict):
+            payload, failure = failure.arguments, replace(failure, arguments=split_tags(failure.arguments)[0])
+        else:
+            defaults = {}  # the job may have had other values
+        given = {name: defaults[name] for name in (defaults.keys() & self._parameters.keys()) - payload.keys()}
+        given |= dict.fromkeys(self._failure_parameters(), failure)
+        declared = {
+            name: stored
+            for name, stored in payload.items()
+            if name in self._parameters or name == _TAGS or (_KWARGS in self._parameters and name != _ARGS)
+        }
+        return self.load({name: stored for name, stored in declared.items() if name not in given}, given)
+
+    def defaults(self) -> dict[str, Any]:
+        """Return the values of the arguments that a call may omit."""
+        return {name: p.default for name, p in self._parameters.items() if p.default is not Parameter.empty}
+
+    def missing_from(self, failed: Arguments) -> list[str]:
+        """Return the arguments that this failure callback requires, and that no job of the ``failed`` task has."""
+        if self._may_inject or _KWARGS in failed._parameters:
+            return []
+        with contextlib.suppress(*UNRESOLVED_ERRORS):  # checked again when a worker starts
+            return sorted(self._required - failed._parameters.keys() - self._failure_parameters())
+        return []
+
+    def _failure_parameters(self) -> set[str]:
+        stored = (name for name in self._parameters if name in self._codecs) if self._may_inject else self._parameters
+        return {name for name in stored if self.resolve(self._parameters[name].annotation) in (Failure, Failure | None)}
 
     def _call_with_gaps(self, values: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
         """Build a call that leaves out the omitted arguments, so that a decorator can supply them."""

@@ -26,6 +26,7 @@ from redrive.domain.delivery import (
 )
 from redrive.domain.effect import stopped_at_checkpoint
 from redrive.domain.handlers import is_http_job
+from redrive.domain.job_options import options_of
 from redrive.domain.limits import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import (
@@ -44,6 +45,7 @@ from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import deadlines, halt, holds
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
+from redrive.ledger.lifecycle.failure_callbacks import enqueue_callback
 from redrive.ledger.lifecycle.reschedule import restore_place
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import adaptive_rate, limit_scopes
@@ -377,11 +379,13 @@ def insert_dead_letter(
     failed_at: int | None = None,
     has_failure_line: bool = False,
 ) -> None:
-    """Insert a dead letter for the current generation, and log and announce it after the commit.
+    """Insert a dead letter for the current generation with its failure callback, and announce it after the commit.
 
     ``failed_at`` is the time at which an imported message failed in its consumer.
     """
-    attempts, first_at, last_at, delivery_id = tx.rows(sql("attempt_span"), (seq, row.generation))[0]
+    ((attempts, first_at, last_at, on_failure, encoded_options, delivery_id),) = tx.rows(
+        sql("attempt_span"), (seq, row.generation)
+    )
     tx.post(
         sql("dead_letter_insert"),
         (
@@ -405,6 +409,9 @@ def insert_dead_letter(
         tx.post(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", 1]]), 0, now))
     if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
+    options = options_of(encoded_options)
+    if callback := options.on_failure or on_failure:
+        enqueue_callback(tx, now, seq, row.generation, row.fence, callback, options)
     last_result = category if error is None else f"{category} ({error})"
     tx.after_commit.append(
         partial(

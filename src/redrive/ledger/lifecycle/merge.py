@@ -162,7 +162,7 @@ class _Merger:
     def _changes(self, job: _PendingJob, item: NewDelivery) -> bool:
         """Return whether a call sets anything that differs from the pending job, other than the due time."""
         options = options_of(job.options)
-        if _content(job) != _content(item) or (item.options or NO_OPTIONS).over(options) != options:
+        if _content(job) != _content(item) or (item.options or NO_OPTIONS).over(options.for_new_call) != options:
             return True
         if item.ordering is None:
             return False
@@ -230,10 +230,11 @@ class _Merger:
     ) -> EnqueueResult:
         """Cancel a job, whose ID and payload are immutable, and create its successor."""
         tx, old_id = self.tx, bytes(job.delivery_id)
+        options = options_of(job.options)
         predecessor = Predecessor(
             seq=job.seq,
             ordering=self._ordering(job),
-            options=options_of(job.options),
+            options=options if kind is Succession.RENEWAL else options.for_new_call,
             priority=job.priority,
             budget=(job.attempts_left, timing.deadline_at),
             hold=HoldReason.NONE if job.hold == HoldReason.BLOCKED else HoldReason(job.hold),

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import threading
+import weakref
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
 from typing import Any, Final, cast
@@ -72,6 +73,7 @@ class PostgresLedger:
         self.environment = environment
         self._closed = False
         self._transactions = Transactions(self.url, clock, environment)
+        self._transactions.ledger = weakref.proxy(self)
         self._callers = CallerTransactions(self.url, clock)
         self._ledger_identity = self._identify()
         self._create_components()

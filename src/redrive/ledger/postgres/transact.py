@@ -14,7 +14,7 @@ from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost
 from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Operation, Row
+from redrive.ledger.tx import Enqueuer, Operation, Row
 from redrive.process import failpoint
 from redrive.process.failpoint import hit
 
@@ -43,6 +43,7 @@ class Transactions:
         self.url = url
         self._environment = environment
         self._clock = clock
+        self.ledger: Enqueuer | None = None
         self.reset_after_fork()
         self._last_observed = (0, time.monotonic_ns())
         """Ledger time when it was last read, and this process's clock at that moment."""
@@ -92,7 +93,7 @@ class Transactions:
 
         ``point`` names the fault injection points around the commit, which tests use to crash the process.
         """
-        tx = PsycopgTx(conn, self.url.schema)
+        tx = PsycopgTx(conn, self.url.schema, self.ledger)
         if not (self._needs_transaction or framed):
             return work(tx)
         with conn.transaction():
@@ -132,7 +133,7 @@ class Transactions:
         self, conn: psycopg.Connection[Any], operation: Operation[T], point: str, commit: _Commit, results: list[T]
     ) -> None:
         """Run ``operation`` in one transaction, noting in ``commit`` how far it got in case the connection drops."""
-        tx = PsycopgTx(conn, self.url.schema)
+        tx = PsycopgTx(conn, self.url.schema, self.ledger)
         with conn.transaction():
             self._apply_settings(tx)
             ledger_rows = tx.rows(sql("caller_begin"))

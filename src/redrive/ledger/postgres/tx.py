@@ -18,7 +18,7 @@ from redrive.errors import ConfigError
 from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, get_sqlstate
 from redrive.ledger.postgres.statements import StatementText, get_statement, render_sql
 from redrive.ledger.statements import StatementName
-from redrive.ledger.tx import Params, Row, Savepoint
+from redrive.ledger.tx import Enqueuer, Params, Row, Savepoint
 
 _SAVEPOINT: Final = "redrive_part"
 _PREPARED: Final = frozenset(
@@ -44,6 +44,7 @@ class PostgresTx:
 
     __slots__ = ("schema",)
     dialect: Final[Literal["postgres"]] = "postgres"
+    ledger: Enqueuer | None = None
 
     def __init__(self, schema: str) -> None:
         self.schema = schema
@@ -92,10 +93,11 @@ class PostgresTx:
 class PsycopgTx(PostgresTx):
     """A transaction on a psycopg connection that ignores its row and cursor factories."""
 
-    __slots__ = ("_after_commit", "_cursor", "_tuple_row", "conn")
+    __slots__ = ("_after_commit", "_cursor", "_tuple_row", "conn", "ledger")
 
-    def __init__(self, conn: psycopg.Connection[Any], schema: str) -> None:
+    def __init__(self, conn: psycopg.Connection[Any], schema: str, ledger: Enqueuer | None = None) -> None:
         super().__init__(schema)
+        self.ledger = ledger
         self.conn = conn
         self._after_commit: list[Callable[[], None]] = []
         module = driver()

@@ -27,6 +27,8 @@ from redrive.ledger.tables.history import hold_reason
 from redrive.ledger.tx import Row, Tx
 
 _TRANSITION_TEXT: Final = {
+    "callback_enqueued": "failure callback {category} enqueued as job {reason}",
+    "callback_skipped": "failure callback {category} not enqueued: {reason}",
     "deferred": "deferred without using an attempt: {category}",
     "interrupted": "requeued before it started, without using an attempt: {category}",
     "expired": "reached its maximum age while waiting: {category}",
@@ -380,6 +382,8 @@ class _Timeline:
         if count is not None and count > 1:
             text += f" ({count} times)"
         rank = 1 if kind == "cancel_requested" else 10 + number  # requested during the attempt
+        if kind.startswith("callback_"):
+            rank += 1 << 61  # after its dead letter
         if kind == "rescheduled" and any((row[0], row[5]) == (generation, at) for row in self.generations):
             rank += 1 << 62  # after the entry of the generation that it schedules
         self.add(

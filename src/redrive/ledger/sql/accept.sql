@@ -171,9 +171,11 @@ SELECT p.spec FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.po
 
 -- name: handler_set
 -- Store the handler settings needed to enqueue from plain SQL or another application.
--- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now
-INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at)
-VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint)
+-- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now $7 on_failure $8 pool $9 priority
+INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at, on_failure,
+                              pool, priority)
+VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint, $7::text, $8::text, $9::smallint)
 ON CONFLICT (handler) DO UPDATE
 SET envelope_version = excluded.envelope_version, policy_version = excluded.policy_version,
-    max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at
+    max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at,
+    on_failure = excluded.on_failure, pool = excluded.pool, priority = excluded.priority

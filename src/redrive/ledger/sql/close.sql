@@ -49,8 +49,13 @@ SELECT (SELECT s.blocked_us IS NOT NULL FROM {schema}.delivery_state s WHERE s.s
 FROM {schema}.attempt a WHERE a.seq = $1::bigint AND a.fence = $2::bigint AND a.started_at + 0 = $3::bigint
 
 -- name: attempt_span
--- A generation's attempt count, first start, last end and delivery ID. $1 seq $2 generation
-SELECT count(*), min(started_at), max(ended_at), (SELECT delivery_id FROM {schema}.delivery WHERE seq = $1::bigint)
+-- A generation's attempt count, first start, last end, handler's failure callback, job options and delivery ID.
+-- $1 seq $2 generation
+SELECT count(*), min(started_at), max(ended_at),
+       (SELECT h.on_failure FROM {schema}.handler h
+        WHERE h.handler = (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = $1::bigint)),
+       (SELECT o.options FROM {schema}.job_options o WHERE o.seq = $1::bigint),
+       (SELECT delivery_id FROM {schema}.delivery WHERE seq = $1::bigint)
 FROM {schema}.attempt
 WHERE seq = $1::bigint AND generation = $2::integer
 

@@ -8,7 +8,8 @@ FROM {schema}.close_failures($1::int, $2::text::bigint[], $3::text::bigint[], $4
                              $19::text, $20::bigint)
 
 -- name: failure_attempts (sqlite)
--- Insert the attempts. Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline.
+-- Insert the attempts. Skip a delivery if its lease has ended, it was cancelled, its retry would pass the deadline,
+-- or its dead letter needs a failure callback.
 -- ?1 JSON object {seq: [fence, duration, retry time or null, excerpt, message, started_at]} ?2 now ?3 outcome
 -- ?4 category ?5 status ?6 retry_after ?7 flags ?8 location ?9 stack digest
 INSERT INTO attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category, status,
@@ -17,7 +18,9 @@ SELECT s.seq, s.fence, s.generation, s.attempt, s.leased_by, s.started_at, max(?
        ?4, ?5, ?6, j.value ->> '$[2]', s.deferrals, ?7, j.value ->> '$[3]', ?8, j.value ->> '$[4]', ?9
 FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.key AS INTEGER)
 WHERE s.fence = j.value ->> '$[0]' AND s.started_at = j.value ->> '$[5]' AND s.disposition = 1 AND s.leased_until > ?2
-  AND s.cancel_requested = 0 AND coalesce(j.value ->> '$[2]' < s.deadline_at, true)
+  AND s.cancel_requested = 0 AND coalesce(j.value ->> '$[2]' < s.deadline_at, coalesce(
+    (SELECT h.on_failure FROM delivery d CROSS JOIN handler h ON h.handler = d.handler WHERE d.seq = s.seq),
+    (SELECT o.options ->> 'on_failure' FROM job_options o WHERE o.seq = s.seq)) IS NULL)
 
 -- name: failure_states (sqlite)
 -- Runs after failure_attempts. ?1 JSON array of seqs ?2 whether to retry ?3 category ?4 ambiguous

@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import sqlite3
+import weakref
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
@@ -109,6 +110,7 @@ class SqliteLedger:
             migrate.check_environment(conn, self.path, environment)
             self.has_legacy_ids = read_legacy_seq(RawTx(conn)) is not None
         self.writer = SqliteWriter(self.path, self.clock, environment)
+        self.writer.ledger = weakref.proxy(self)
         self.turn_reviews = ReviewRequests()
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None

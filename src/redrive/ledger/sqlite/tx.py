@@ -9,7 +9,7 @@ from typing import Final, Literal
 lazy import sqlalchemy as sa
 
 from redrive.ledger.sqlite.statements import get_statement, multi_row_insert, order_params
-from redrive.ledger.tx import Params, Row, Savepoint
+from redrive.ledger.tx import Enqueuer, Params, Row, Savepoint
 
 _SAVEPOINT: Final = "redrive_part"
 _ROWS_PER_INSERT: Final = 20
@@ -31,6 +31,7 @@ class SqliteTx:
 
     __slots__ = ()
     dialect: Final[Literal["sqlite"]] = "sqlite"
+    ledger: Enqueuer | None = None
 
     @property
     def after_commit(self) -> list[Callable[[], None]]:
@@ -78,10 +79,11 @@ class SqliteTx:
 class RawTx(SqliteTx):
     """A transaction on a standard library connection."""
 
-    __slots__ = ("_after_commit", "conn")
+    __slots__ = ("_after_commit", "conn", "ledger")
 
-    def __init__(self, conn: sqlite3.Connection) -> None:
+    def __init__(self, conn: sqlite3.Connection, ledger: Enqueuer | None = None) -> None:
         self.conn = conn
+        self.ledger = ledger
         self._after_commit: list[Callable[[], None]] = []
 
     @property

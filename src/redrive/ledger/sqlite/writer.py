@@ -28,6 +28,7 @@ from redrive.ledger.sqlite.connect import FileIdentity, connect_ledger, translat
 from redrive.ledger.sqlite.inherited import check_lock
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tx import Enqueuer
 from redrive.process import fork
 from redrive.process.failpoint import hit
 from redrive.process.fork import FORK_LOCK
@@ -89,6 +90,7 @@ class SqliteWriter:
         self._closed = False
         self._warned_of_skew = False
         self._commits = 0
+        self.ledger: Enqueuer | None = None
         self.on_commit: list[Callable[[str], None]] = []
         """Callbacks run in the writer thread with the name (``point``) of each committed operation."""
 
@@ -266,7 +268,7 @@ class SqliteWriter:
         self, conn: sqlite3.Connection, jobs: list[_QueuedWrite[Any]]
     ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
         """Run the writes and add those queued meanwhile. Return the transaction and the writes that need a commit."""
-        tx = RawTx(conn)
+        tx = RawTx(conn, self.ledger)
         if self._environment is not None:
             check_stored_environment(tx.rows(sql("environment")), self._environment, str(self._path))
         changed_jobs = self._run_each(conn, tx, jobs, is_alone=len(jobs) == 1)

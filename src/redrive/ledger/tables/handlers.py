@@ -9,12 +9,12 @@ from redrive.ledger.tx import Tx
 
 
 def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
-    """Store the policy and envelope version of a new worker's handlers."""
-    for handler, envelope_version, policy, _ in sorted(handlers):
+    """Store the settings of a new worker's handlers."""
+    for handler in sorted(handlers):
+        policy = handler.policy
         tx.run(sql("policy_insert"), (policy.version, policy.spec()))
-        tx.run(
-            sql("handler_set"), (handler, envelope_version, policy.version, policy.max_attempts, policy.max_age, now)
-        )
+        row = (handler.handler, handler.envelope_version, policy.version, policy.max_attempts, policy.max_age, now)
+        tx.run(sql("handler_set"), (*row, handler.on_failure, handler.pool, handler.priority))
 
 
 def find_policy(tx: Tx, handler: str) -> ResolvedPolicy | None:

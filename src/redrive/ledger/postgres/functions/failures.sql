@@ -1,7 +1,8 @@
 -- Record a batch of failures as retries or, if as_cause is set, as dead letters. See lifecycle/failure_batches.py.
 --
--- Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline. of_seqs must be sorted
--- to avoid deadlocks. excerpts and messages are JSON arrays. Return the seqs recorded and the time.
+-- Skip a delivery if its lease has ended, it was cancelled, its retry would pass the deadline, or its dead letter needs a
+-- failure callback. of_seqs must be sorted to avoid deadlocks. excerpts and messages are JSON arrays. Return the seqs
+-- recorded and the time.
 CREATE OR REPLACE FUNCTION {schema}.close_failures(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
                                                    put_off int[], durations bigint[], delays bigint[], excerpts json,
                                                    messages json, as_outcome text, as_category text, as_status int,
@@ -29,6 +30,11 @@ BEGIN
          c (seq, fence, started_at, deferrals, duration, delay, excerpt, message)
     WHERE s.seq = c.seq AND s.fence = c.fence AND s.started_at = c.started_at AND s.disposition + 0 = 1
       AND s.leased_until > now_us AND s.cancel_requested = 0 AND (NOT retry OR now_us + c.delay < s.deadline_at)
+      AND (retry OR coalesce(
+        (SELECT h.on_failure FROM {schema}.handler h
+         WHERE h.handler = (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = c.seq)),
+        (SELECT o.options FROM {schema}.job_options o
+         WHERE o.seq = c.seq AND strpos(o.options, '"on_failure"') > 0)) IS NULL)
     RETURNING c.*, s.generation, s.attempt, greatest(now_us, c.started_at) AS ended_at
   ), attempts AS (
     INSERT INTO {schema}.attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome,

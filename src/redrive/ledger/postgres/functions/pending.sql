@@ -159,7 +159,8 @@ CREATE OR REPLACE FUNCTION {schema}.replacement(part jsonb, draft {schema}.deliv
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
   old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority';
-  new_options  jsonb := old_options || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
+  new_options  jsonb := old_options - 'callbacks'  -- they describe where a call came from
+                        || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
   new_ordering jsonb := nullif(part #> '{orderings, 0}', 'null');
   old_place    bigint;
   keeps_order  boolean;
