@@ -84,6 +84,7 @@ def shop(request, tmp_path):
     shop = Shop(location if isinstance(location, str) else f"sqlite:///{location}")
     with shop.app:
         yield shop
+        shop.clock.advance("1s")
         assert not shop.app.operations.verify().problems
 
 
@@ -102,7 +103,7 @@ def test_failed_attempt_runs_the_callback_once(shop, error, options, expected):
     shop.error = error
     job = shop.register(**options).enqueue(3)
     shop.work()
-    (failure,), (letter,) = shop.calls, shop.app.operations.dead().items
+    (failure,), (letter,) = shop.calls, shop.app.operations.dead_letters().items
     assert (failure.cause, failure.error) == expected
     assert (failure.delivery_id, failure.task, failure.arguments) == (job.id, "export", {"report": 3})
     assert (failure.attempts, failure.category, failure.location) == (1, letter.category, letter.last_location)
