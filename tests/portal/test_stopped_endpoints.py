@@ -81,7 +81,7 @@ def breaker_open(outage):
     assert "breaker_open" in [blocker.code for blocker in outage.shop.acme.blockers(outage.endpoint)]
 
 
-@state("period resend example", "Active")
+@state("resume period resend example", "Failing")
 def retry_after(outage):
     outage.retry_after_at_least("1s")
     outage.shop.hooks.act = lambda headers, body: {"retry-after": "600"}
