@@ -280,6 +280,8 @@ def test_each_button_reports_what_the_server_receives_and_there_is_a_way_out(sho
             buttons = ("resume", "dismiss", "period", "example", "resend")
             assert {other for other in buttons if browser.open(other).count()} == set(expected_buttons)
             browser.screenshot(f"{name}-delivery")
+            browser.open("resume")
+            browser.screenshot(f"{name}-endpoint")
 
         received = []
         if button is None:
