@@ -172,6 +172,7 @@ def _poll_less_often():
 
     housekeeping = "TURNS", "BATCHES", "REAPING", "ERASURES", "LIMITS", "TENANT_SCHEDULES", "DISABLING", "ENDPOINTS"
     shortest_s = dict.fromkeys(housekeeping, 60) | {"STATISTICS": 0, "BREAKERS": 0, "SCHEDULES": 0, "ALERTS": 7}
+    shortest_s["SENSITIVE"] = 60
     create, wait = duties.Duty.__init__, database.DatabaseMechanism.wait
 
     def create_slower(duty, kind, every_s, **options):

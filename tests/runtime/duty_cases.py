@@ -285,6 +285,14 @@ def erasures(scene):
     return scene.has("tenant_erasure WHERE finished_at IS NOT NULL")
 
 
+def sensitive(scene):
+    app = scene.open(secret_keys="k" * 32)
+    app.task(name="issue", sensitive=True)(lambda: "token").enqueue()
+    app.run(burst=True)
+    scene.pass_time("1h")
+    return scene.has("job_result WHERE value IS NULL")
+
+
 def services(scene):
     app = scene.open()
     app._services = parse_services(
@@ -324,6 +332,7 @@ CASES = {
     DutyKind.FAILURES: Case(failures, False),
     DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
     DutyKind.ERASURES: Case(erasures, True, ("child", "relay")),
+    DutyKind.SENSITIVE: Case(sensitive, True),
     DutyKind.DEPLOYMENT: Case(deployment, False),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
     DutyKind.REPAIRS: Case(repairs, False),

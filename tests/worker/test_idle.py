@@ -167,6 +167,9 @@ def test_each_kind_of_maintenance_work_sets_its_signal(database: str) -> None:
             WorkSignal.POOLS: lambda: app.enqueue("job", key="now", pool="mail"),
             WorkSignal.ORDERING: lambda: app.enqueue("job", key="first", sequence="order"),
             WorkSignal.BATCHES: lambda: app.batch([JobSpec("job", key="member")], key="batch"),
+            WorkSignal.SENSITIVE: lambda: app.ledger.transact_sync(
+                lambda tx, now: tx.run("INSERT INTO redrive.pending_erasure (due_at, seq) VALUES (0, 0)")
+            ),
             WorkSignal.TENANT_SCHEDULES: lambda: app.ledger.transact_sync(
                 lambda tx, now: tx.run("UPDATE redrive.tenant_schedule SET check_at = 0")
             ),

@@ -85,7 +85,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
         "Include them if they were lost",
     ),
     ExclusionReason.NOT_DUE: ("Delayed event that is not due yet", "Backfill again when it is due"),
-    ExclusionReason.PAYLOAD_DELETED: ("Payload deleted by ledger retention", "Publish it again with a new event ID"),
+    ExclusionReason.PAYLOAD_DELETED: ("Payload erased or deleted", "Publish it again with a new event ID"),
     ExclusionReason.APPLIED: ("Already took effect", "No action needed"),
     ExclusionReason.IN_DOUBT: (
         "May have taken effect, so held for review",

@@ -77,7 +77,7 @@ class ExclusionReason(enum.StrEnum):
     NOT_DUE = "not_due"
     """The event is delayed, and a backfill would send it early."""
     PAYLOAD_DELETED = "payload_deleted"
-    """Ledger retention has deleted the payload of the event to resend."""
+    """The payload of the event to resend was erased, or deleted by ledger retention."""
     IN_FLOW = "in_flow"
     """The job is part of a BullMQ flow, and a copy would run outside that flow."""
     NOT_IMPORTED = "not_imported"

@@ -6,6 +6,7 @@ ENCRYPTED_TYPE: Final = "application/vnd.redrive.encrypted"
 ENCRYPTED_PREFIX: Final = "encrypted:"
 """Starts an encrypted result or checkpoint. No JSON text starts this way."""
 ENCRYPTED_RESULT: Final = "the job is sensitive, so only code with its key in secret_keys can read the result"
+ERASED_RESULT: Final = "the job is sensitive, so its result was erased"
 _TYPE_PREFIX: Final = f"{ENCRYPTED_TYPE}; type="
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text
 from redrive.domain.results import decode_result
-from redrive.domain.sensitive import ENCRYPTED_RESULT
+from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
 from redrive.domain.values import duration_us
 from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
 from redrive.ledger.base import Ledger
@@ -151,8 +151,8 @@ def _read_value(delivery_id: str, cipher: PayloadCipher | None, tx: Tx) -> Any:
     if result.state in ("waiting", "leased"):
         state = "running" if result.state == "leased" else "pending"
         raise ResultTimeout(f"timed out waiting for job {delivery_id}, which is still {state}", hint=hint)
-    if result.omitted == ENCRYPTED_RESULT:
-        raise ResultUnavailable(f"job {delivery_id} succeeded, but {ENCRYPTED_RESULT}")
+    if result.omitted in (ENCRYPTED_RESULT, ERASED_RESULT):
+        raise ResultUnavailable(f"job {delivery_id} succeeded, but {result.omitted}")
     if result.omitted is not None:
         raise ResultUnavailable(
             f"job {delivery_id} succeeded, but its result was not stored: {result.omitted}",

@@ -23,6 +23,7 @@ from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.queue_stops import StopRecorder, read_stops
+from redrive.ledger.maintenance.sensitive import erase_due
 from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.maintenance.swept_databases import read_locations
@@ -105,6 +106,7 @@ def create_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
 def _ledger_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
     """Return the duties that every application has."""
     ledger = app.ledger
+    erase_sensitive = in_thread(partial(erase_due, ledger), reuse=True)
     return [
         TurnKeeper(ledger),
         BatchWatcher(ledger),
@@ -122,6 +124,7 @@ def _ledger_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
         _Endpoints(app),
         _service_duty(app),
         _Erasures(app),
+        FunctionDuty(DutyKind.SENSITIVE, ERASURES_INTERVAL_S, erase_sensitive, signal=WorkSignal.SENSITIVE),
         FunctionDuty(DutyKind.HOLDS, RECONCILE_INTERVAL_S, _housekeeping(partial(_reconcile_deliveries, app))),
         FunctionDuty(DutyKind.LIMITS, CLEANUP_INTERVAL_S, _housekeeping(partial(clean_up, ledger))),
         FailureCounter(ledger, FAILURES_INTERVAL_S),

@@ -270,6 +270,7 @@ def test_cost_of_finding_destinations_with_deliveries_on_hold_does_not_grow_with
     assert (no_destinations, before < 500) == ([], True), before
     fill(path, 20_001, 25_000, 0)
     conn.execute("DROP TRIGGER delivery_no_update")
+    conn.execute("DROP TRIGGER delivery_payload_no_update")
     conn.execute("UPDATE delivery SET handler = 'webhook' WHERE seq > 20000")
     conn.execute("UPDATE delivery_state SET hold = 1, flow = 8 WHERE seq > 20000")
     destinations, after = query_held()

@@ -84,7 +84,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "were sent to this URL by another destination: to repeat them, pass --include-received"
     ),
     ExclusionReason.NOT_DUE: "are delayed events that are not due yet; backfill again when they are due",
-    ExclusionReason.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
+    ExclusionReason.PAYLOAD_DELETED: "have a payload that was erased, or deleted by ledger retention",
 }
 _SKIP_REASONS: Final[Mapping[str, str]] = {
     "duplicate": "replayed through another dead letter of the same task",

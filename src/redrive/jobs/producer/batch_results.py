@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
 from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
 lazy from redrive.ledger.tables.batches import MemberResult
 
@@ -13,6 +14,8 @@ def return_values(results: Iterable[MemberResult], handler: str | None, only_suc
         if handler not in (None, result.handler):
             continue
         if result.state in ("delivered", "no_op"):
+            if result.omitted in (ENCRYPTED_RESULT, ERASED_RESULT):
+                raise ResultUnavailable(f"member {result.delivery} succeeded, but {result.omitted}")
             if result.omitted is not None:
                 raise ResultUnavailable(
                     f"member {result.delivery} succeeded, but its result was not stored: {result.omitted}",

@@ -46,7 +46,8 @@ The other rules are:
 - *batch*: each batch's state and callbacks agree with its members, and workers will examine every open batch.
 - *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
 - *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
-- *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
+- *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact. A sensitive payload's hash needs
+  a key, so only the time of its erasure is checked.
 - *file*: the database's own integrity check passes. This runs only on request.
 
 :mod:`redrive.ledger.integrity.ordering` lists the rules for locks and sequences. A parked flow, lock or sequence that
@@ -58,10 +59,12 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
 
+from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.envelope import payload_hash
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Flag
 from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity import audit_chain, ordering
@@ -285,6 +288,10 @@ def _payload_key_ranges(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[in
         yield first, last
 
 
+def _matches_hash(content_type: str, payload: bytes, digest: bytes) -> bool:
+    return is_encrypted(content_type) or payload_hash(content_type, payload) == digest
+
+
 def _check_payloads(tx: Tx, batch: _Chunk) -> None:
     """Check each payload in a chunk against its stored hash, and record mismatches in ``batch.broken``."""
     lengths = []
@@ -293,7 +300,9 @@ def _check_payloads(tx: Tx, batch: _Chunk) -> None:
         if identity_row is None:
             continue
         is_shared = facts.event_seq is not None
-        if is_shared and facts.content_type == facts.event_content_type:
+        if is_encrypted(facts.content_type):
+            _check_erasure(batch, facts)
+        elif is_shared and facts.content_type == facts.event_content_type:
             # A shared event payload is hashed only once, in _events.
             if facts.event_hash != identity_row[1]:
                 batch.broken[seq] = "the event's payload hash differs from the delivery's payload hash"
@@ -301,8 +310,19 @@ def _check_payloads(tx: Tx, batch: _Chunk) -> None:
             lengths.append((seq, facts.payload_length))
     for seq_range in _payload_key_ranges(lengths):
         for seq, content_type, payload in tx.rows(sql("verify_payload"), seq_range):
-            if seq in batch.identities and payload_hash(content_type, payload) != batch.identities[seq][1]:
+            if seq in batch.identities and not _matches_hash(content_type, payload, batch.identities[seq][1]):
                 batch.broken[seq] = "the payload does not match its hash"
+
+
+def _check_erasure(batch: _Chunk, facts: DeliveryRecord) -> None:
+    """Check that a sensitive payload is kept while the delivery can run, and that a job's is erased afterwards."""
+    state, dead_letters = batch.states.get(facts.seq), batch.dead.get(facts.seq, ())
+    is_unfinished = state is not None and state.disposition <= Disposition.LEASED
+    if is_unfinished or any(dead_letter.state == DeadLetterState.OPEN for dead_letter in dead_letters):
+        if not facts.payload_length:
+            batch.broken[facts.seq] = "the sensitive payload was erased although the delivery can still run"
+    elif facts.payload_length and facts.event_seq is None:
+        batch.broken[facts.seq] = "the sensitive payload of a finished job was not erased"
 
 
 def _check_chunk(batch: _Chunk, problems: _ProblemCollector) -> int:
@@ -413,7 +433,7 @@ def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -
     for key_range in _payload_key_ranges([(row[0], row[3]) for row in rows]):
         for number, content_type, payload in tx.rows(sql("verify_event_payload"), key_range):
             digest, name = hashes.get(number, (None, ""))
-            if digest is not None and payload_hash(content_type, payload) != digest:
+            if digest is not None and not _matches_hash(content_type, payload, digest):
                 problems.add(None, "payload", f"{name}: the payload does not match its hash")
     return int(rows[-1][0]) if rows else 0
 

@@ -15,6 +15,7 @@ class WorkSignal(enum.Enum):
     REPLAYS = enum.auto()
     TENANT_SCHEDULES = enum.auto()
     ERASURES = enum.auto()
+    SENSITIVE = enum.auto()
 
 
 def read_signals(ledger: Ledger) -> set[WorkSignal]:

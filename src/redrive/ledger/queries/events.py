@@ -10,6 +10,7 @@ from redrive.domain.handlers import HTTP_JOB_PREFIX
 from redrive.domain.identity import to_text, webhook_delivery_id
 from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.domain.recovery import CORRECTION_KEY_PREFIX, ExclusionReason
+from redrive.domain.sensitive import ENCRYPTED_TYPE
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
 from redrive.ledger.queries.criteria import DeliveryFilter
@@ -66,7 +67,9 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX,
     )
     channels = sa.case((e.destination.is_(None), sa.func.coalesce(e.channels, "")))
-    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at, e.delayed_until, channels)
+    is_sensitive = sa.func.substr(e.content_type, 1, len(ENCRYPTED_TYPE)) == ENCRYPTED_TYPE
+    is_purged = sa.or_(e.purged_at.is_not(None), sa.and_(is_sensitive, sa.func.length(e.payload) == 0))
+    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, is_purged, e.delayed_until, channels)
     query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.coalesce(e.destination, destination) == destination,
@@ -92,12 +95,12 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         }
         cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
         for delivery_id, row in zip(ids, rows, strict=True):
-            event_seq, raw_id, event_type, accepted_at, purged_at, delayed_until, event_channels, count = row
+            event_seq, raw_id, event_type, accepted_at, lacks_payload, delayed_until, event_channels, count = row
             yield MatchingEvent(
                 id=to_text("evt", bytes(raw_id)),
                 event_type=event_type,
                 accepted_at=accepted_at,
-                is_purged=purged_at is not None,
+                is_purged=bool(lacks_payload),
                 was_sent=count > 0 or delivery_id in purged_ids,
                 was_cancelled=event_seq in cancelled,
                 delayed_until=delayed_until,

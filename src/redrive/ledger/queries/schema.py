@@ -34,8 +34,8 @@ state: Final = _table(
 event: Final = _table(
     "event",
     "event_seq accepted_at purged_at payload_version delayed_until",
-    "event_key event_type tenant destination channels",
-    "event_id",
+    "event_key event_type tenant destination channels content_type",
+    "event_id payload",
 )
 identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")

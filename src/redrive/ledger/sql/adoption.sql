@@ -103,3 +103,10 @@ DELETE FROM {schema}.reuse_check
 
 -- name: adoption_clear_services_in_use
 DELETE FROM {schema}.services_in_use
+
+-- name: adoption_sensitive_dead_letters
+-- $1 after this dead letter $2 limit
+SELECT l.dead_letter FROM {schema}.dead_letter l
+WHERE l.dead_letter > $1::bigint AND l.state || '' = 'open'
+  AND (SELECT s.is_sensitive FROM {schema}.delivery_state s WHERE s.seq = l.seq) = 1
+ORDER BY l.dead_letter LIMIT $2::bigint

@@ -61,6 +61,7 @@ SELECT e.event_seq, e.event_type, e.envelope_version,
           AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <> 5) > 0,
        e.tenant, CASE WHEN e.destination IS NULL THEN coalesce(e.channels, '') END
 FROM {schema}.event e WHERE e.event_id = $1::bytea AND e.purged_at IS NULL
+  AND (length(e.payload) > 0 OR substr(e.content_type, 1, 33) <> 'application/vnd.redrive.encrypted')
 
 -- name: resend_url_changes
 -- The changes to a tenant's destinations that may include the URL, oldest first, with the old values. $1 tenant

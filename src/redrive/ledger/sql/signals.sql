@@ -20,4 +20,5 @@ SELECT (SELECT min(seq) FROM {schema}.batch_watch WHERE coalesce(armed_seq, -1) 
        EXISTS (SELECT 1 FROM handlers h
                WHERE (SELECT s.check_at FROM {schema}.tenant_schedule s
                       WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1) <= $1::bigint),
-       (SELECT min(due_at) FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL) <= $1::bigint
+       (SELECT min(due_at) FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL) <= $1::bigint,
+       (SELECT min(due_at) FROM {schema}.pending_erasure) <= $1::bigint

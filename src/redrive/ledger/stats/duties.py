@@ -106,6 +106,10 @@ def _erasures_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
     return _at(*(due_at for _, due_at in tx.rows(sql("tenant_erasure_next"))))
 
 
+def _sensitive_due(tx: Tx, now: int, served: Served) -> DutyDue | None:
+    return _at(tx.rows(sql("sensitive_next_due"))[0][0])
+
+
 class DutyKind(enum.Enum):
     """Every background duty, in the order in which an idle worker runs them before it exits.
 
@@ -134,6 +138,7 @@ class DutyKind(enum.Enum):
     FAILURES = "counting failures", DutyRole.RELAY
     ALERTS = "sending alerts", DutyRole.RELAY, _alerts_due
     ERASURES = "erasing tenants", DutyRole.WORKER, _erasures_due, True
+    SENSITIVE = "erasing sensitive data", DutyRole.RELAY, _sensitive_due, True
     DEPLOYMENT = "recording the deployment", DutyRole.WORKER | DutyRole.RELAY
     RETENTION = "retention", DutyRole.RELAY
     REPAIRS = "repairing lost wake-ups", DutyRole.RELAY

@@ -64,7 +64,7 @@ def lock_events(tx: Tx, events: Iterable[str]) -> None:
 
 
 def find_event(tx: Tx, copy: ResendItem) -> StoredEvent | None:
-    """Return the event to send, or None if ledger retention has deleted its payload."""
+    """Return the event to send, or None if its payload has been deleted or erased."""
     rows = tx.rows(sql("resend_event"), (from_text("evt", copy.event), copy.destination))
     return StoredEvent._make(rows[0]) if rows else None
 

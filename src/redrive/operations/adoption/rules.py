@@ -33,6 +33,7 @@ STEPS: Final = (
     AdoptionStep("ending replays", steps.end_replays, "redrive"),  # before their deliveries would be cancelled
     AdoptionStep("cancelling deliveries", steps.cancel_deliveries, "delivery_state"),
     AdoptionStep("closing batches", steps.close_batches, "batch batch_callback batch_watch"),
+    AdoptionStep("erasing sensitive data", steps.erase_sensitive_data, "pending_erasure"),
     AdoptionStep("stopping broker watches", steps.stop_watches, "redrive_item foreign_queue"),
     AdoptionStep(
         "resetting alerts and circuit breakers",
@@ -49,7 +50,6 @@ _EXEMPT_TABLES: Final = {
     "foreign_task",
     "affects only unfinished deliveries": "pending_key order_member order_queue order_turn order_wakeup permit "
     "parked_flow parking_wakeup",
-    "only erases": "pending_erasure",
     "only holds work back": "pause endpoint_quota",
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "

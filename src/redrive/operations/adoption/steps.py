@@ -12,15 +12,18 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt, reservations
 from redrive.ledger.lifecycle.reap import abandon
 from redrive.ledger.limits.destination_state import close_breaker
+from redrive.ledger.maintenance.sensitive import erase_page
 from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.maintenance.swept_databases import forget_databases, read_databases
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tables import batches, destinations, replay_plans
 from redrive.ledger.tx import Tx
+from redrive.operations.dead_letters.service import DISCARDED, close_dead_letters
 from redrive.operations.replays.driver import ReplayDriver
 from redrive.operations.replays.steps import set_state
 from redrive.webhooks.job_deaths import update_subscribers
+from redrive.webhooks.payload_cipher import HASH_KEY_OWNER
 
 PAGE_SIZE: Final = 2000
 """Number of deliveries or batches per transaction."""
@@ -143,6 +146,18 @@ def close_batches(adoption: Adoption) -> None:
             tx.many(sql(statement), [(number,) for number in numbers])
 
     adoption.write_pages(sql("adoption_open_batches"), close)
+
+
+def erase_sensitive_data(adoption: Adoption) -> None:
+    """Discard the sensitive dead letters, and erase all sensitive data. The copy may have the source's keys."""
+
+    def discard(tx: Tx, now: int, numbers: Sequence[int]) -> None:
+        close_dead_letters(tx, numbers, (DISCARDED, now, None, str(adoption.actor), adoption.reason))
+
+    adoption.write_pages(sql("adoption_sensitive_dead_letters"), discard)
+    while adoption.write(partial(erase_page, early=True)):
+        pass
+    adoption.write(lambda tx, now: tx.run(sql("stored_secret_clear"), (HASH_KEY_OWNER,)))
 
 
 def stop_watches(adoption: Adoption) -> None:

@@ -19,6 +19,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.lifecycle.continuation import find_continuations
@@ -119,6 +120,12 @@ class _Match(NamedTuple):
     excluded: ExclusionReason | None
     has_sequence: bool = False
     channels: str | None = None
+    is_sensitive: bool = False
+
+    def exclusion(self, tx: Tx) -> ExclusionReason | None:
+        """Return the reason that no destination can get the event, if any."""
+        is_erased = self.is_sensitive and resends.find_event(tx, self.copy) is None
+        return ExclusionReason.PAYLOAD_DELETED if is_erased else self.excluded
 
 
 class _Targets:
@@ -195,7 +202,7 @@ def build_preview(
 
     def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
-        if reason := match.excluded or targets.exclusion_reason(match.copy, match.event_type, match.channels):
+        if reason := match.exclusion(tx) or targets.exclusion_reason(match.copy, match.event_type, match.channels):
             return reason
         if (match.copy.event, destination) in already_planned:
             return ExclusionReason.ELSEWHERE
@@ -338,6 +345,7 @@ def _match_from_delivery(view: DeliveryView) -> _Match:
         view.first_queued_at,
         None if has_succeeded or is_applied else ExclusionReason.NOT_DELIVERED,
         has_sequence=view.sequence is not None,
+        is_sensitive=is_encrypted(view.content_type),
     )
 
 
