@@ -6,12 +6,13 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
 from tests.support.fleet_support import execute
-from tests.support.sensitive_rig import SECRET_KEYS, count_stored
+from tests.support.sensitive_rig import SECRET_KEYS, SensitiveRig, count_stored
 from tests.support.sensitive_rig import rig as rig
 
-from redrive import Context, Permanent, Redrive, ResultUnavailable
+from redrive import Conflict, Context, Permanent, Redrive, ResultUnavailable
 from redrive.errors import RedriveError
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
@@ -244,3 +245,52 @@ def test_adopted_copy_has_no_sensitive_data_although_it_has_the_keys(rig, url, r
             staging.plans.create(Selection(deliveries=(dead.delivery_id,)), reason="try", start=True)
         assert staging.operations.verify().problems == ()
     assert rig.stored() == inherited
+
+
+def test_key_still_detects_duplicates_and_conflicts_after_erasure(rig):
+    job = rig.issue.using(key="user").enqueue("secret")
+    rig.run()
+    assert rig.issue.using(key="user").enqueue("secret").delivery_id == job.delivery_id
+    with pytest.raises(Conflict):
+        rig.issue.using(key="user").enqueue("other")
+    assert rig.stored() == {"results": 1}
+
+
+def test_failure_callback_keeps_its_copy_when_the_dead_letter_is_discarded(rig):
+    seen = []
+
+    @rig.app.task(name="revoke")
+    def revoke(token: str) -> None:
+        seen.append(token)
+
+    rig.app.pause(handler="revoke", reason="not yet", as_is=True)
+    job = rig.issue.using(on_failure=revoke).enqueue("bad")
+    rig.run()
+    rig.app.cancel(job.delivery_id, reason="obsolete")
+    assert rig.stored() == {"payloads": 1}
+    rig.app.resume(handler="revoke", reason="now")
+    rig.run()
+    assert seen == ["bad"]
+    rig.run(3600)
+    assert rig.stored() == {}
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("method", ["backup", "copy"])
+def test_erasure_continues_in_a_backup_or_a_copy_on_postgres(rig, method, tmp_path, request):
+    rig.issue.enqueue("done")
+    later = rig.issue.using(delay="2h").enqueue("later")
+    rig.run()
+    if method == "backup":
+        target = f"sqlite:///{tmp_path}/backup.db"
+        ok("ledger", "backup", f"{tmp_path}/backup.db", "--ledger", rig.url)
+        ok("ledger", "declare-original", "--ledger", target, "--reason", "restored", "--yes")
+    else:
+        target = request.getfixturevalue("database")
+        ok("ledger", "copy", "--ledger", rig.url, "--to", target)
+    moved = SensitiveRig(target)
+    with moved.app:
+        assert moved.stored() == {"payloads": 1, "results": 1}
+        moved.run(7300)
+        assert moved.app.results.wait(later.delivery_id) == "later"
+        assert moved.stored() == {"results": 1}
