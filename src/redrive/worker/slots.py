@@ -10,9 +10,10 @@ from dataclasses import replace
 from typing import Final
 
 from redrive import logs, tracing
-from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
+from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, SensitiveLease, lease_key
 from redrive.domain.envelope import Undecodable
 from redrive.domain.handlers import WEBHOOK, executor_of, is_http_job, runs_user_code
+from redrive.domain.job_options import options_of
 from redrive.domain.outcome import (
     INTERRUPTED,
     OWN_FAULT,
@@ -319,7 +320,11 @@ class Slots:
                 lease = self._decrypt(lease)
             except (RedriveError, Undecodable) as exc:
                 _log.error("cannot decrypt a sensitive delivery of handler %s: %s", lease.handler, exc)
-                return UNDECODABLE if isinstance(exc, Undecodable) else _AWAITING_KEY
+                if not isinstance(exc, Undecodable):
+                    return _AWAITING_KEY
+                if options_of(lease.options).failure is None:
+                    return UNDECODABLE
+                lease = SensitiveLease._make(lease)  # a failure callback runs without its job's corrupt arguments
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
         handler = self._handlers[executor_of(lease.handler)]

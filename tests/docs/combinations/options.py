@@ -67,6 +67,16 @@ class RetryOn(Option):
         return scenario.app.operations.attempts(scenario.run.delivery)[-1].outcome == "permanent"
 
 
+class OnFailure(Option):
+    outcome = "dead"
+
+    def applies(self, scenario):
+        return any(
+            entry.kind == "callback_enqueued" and entry.facts["generation"] == scenario.view.generation
+            for entry in scenario.app.operations.timeline(scenario.run.delivery)
+        )
+
+
 class Delay(Option):
     def before_operation(self, scenario):
         self.operated_at = scenario.clock()
@@ -179,6 +189,7 @@ OPTIONS = {
     "metadata": [ContextOption(metadata={"trace": 7})],
     "timeout": [Timeout(timeout="0.2s")],
     "retry_on": [RetryOn(retry_on=[ConnectionError])],
+    "on_failure": [OnFailure(on_failure="cleanup")],
     "priority": [Option(priority=0)],
     "policy": [RetryPolicy(policy=replace(POLICY, max_attempts=7))],
     "destination": [Option(destination="crm")],

@@ -50,6 +50,7 @@ class JobScenario:
         self.app.init()
         for name in (SUBJECT, "other"):
             self.app.handler(name, policy=POLICY, store_result=True)(self._handle)
+        self.app.handler("cleanup")(lambda ctx, payload: None)
         self.spec = JobSpec(SUBJECT, {"name": SUBJECT}, key="k", tenant=TENANT)
         self.subject = None
         self.outcome = "success"
