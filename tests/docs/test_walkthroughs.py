@@ -46,6 +46,7 @@ def test_coordination_guide_merges_debounced_jobs_and_stops_the_blocked_sequence
 def test_retry_guide_charges_the_card_once(reader: Walkthrough) -> None:
     reader.follow("jobs/retries")
     assert reader.output.count("charged 4200 cents") == 1
+    assert reader.output.count("report 7 failed") == 1
 
 
 def test_schedule_guide_runs_the_report_once(reader: Walkthrough) -> None:

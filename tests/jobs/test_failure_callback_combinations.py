@@ -118,8 +118,9 @@ def test_key_that_is_reused_after_retention_gets_a_new_callback(shop):
     job = export.enqueue(1)
     shop.work()
     shop.app.cancel(job.id, dead=True, reason="test")
-    shop.clock.advance("400d")
-    shop.app.operations.purge(RetentionRules(delivered="1h", dead="1h", identity="30d"), actor="ada")
+    for _ in ("delivery", "key"):
+        shop.clock.advance("400d")
+        shop.app.operations.purge(RetentionRules(cancelled="1h", dead="1h", identity="30d"), actor="ada")
     assert export.enqueue(2).created
     shop.app.resume(handler="failed", reason="test")
     shop.work()

@@ -43,6 +43,7 @@ def work(rig: Rig, failpoint: str = "") -> int:
     return status
 
 
+@pytest.mark.promise("failure-callback-once")
 @pytest.mark.parametrize(("ledger_factory", "name"), CASES, indirect=["ledger_factory"])
 def test_killed_worker_neither_loses_nor_doubles_a_callback(make_rig: MakeRig, name: str) -> None:
     rig = make_rig(events={"ok": 1} if name in OF_WEBHOOKS else {}, jobs={}, handlers=["doomed", "cleanup", "webhook"])
