@@ -240,7 +240,10 @@ def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     has_events = any(schedule.event_type for schedule in app.known_schedules.values())
-    prepare = app.prepare_runs if has_events or app.hooks._registered.enqueue else None
+    # A run that cannot be encrypted then delays only its own schedule.
+    handlers = (app.job_handlers.get(schedule.handler) for schedule in app.known_schedules.values())
+    has_sensitive_runs = any(handler is not None and handler.is_sensitive for handler in handlers)
+    prepare = app.prepare_runs if has_events or has_sensitive_runs or app.hooks._registered.enqueue else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
 
 

@@ -71,7 +71,8 @@ class TaskRegistry(HandlerRegistry):
         """Register a sync or async function as a task, with ``@app.task`` or ``@app.task(...)``.
 
         Arguments are validated against their annotations, stored as JSON and restored in the worker. A first parameter
-        annotated :class:`Context` receives the job's context.
+        annotated :class:`Context` receives the job's context. A ``SecretStr`` or ``SecretBytes`` anywhere in an
+        annotation makes the task sensitive.
 
         Args:
             function: The function to register.
@@ -97,6 +98,7 @@ class TaskRegistry(HandlerRegistry):
                 self._handlers[task.name].arguments = task._arguments
                 self._handlers[task.name].dump_result = task._returns.dump
                 self._handlers[task.name].check_arguments = task._arguments.load
+                self._handlers[task.name].has_secrets = task._has_secrets
                 if (callback := self._handlers[task.name].on_failure) in self._handlers:  # else when a worker starts
                     check_callback(task.name, callback, self._handlers)
             return task

@@ -22,6 +22,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
 from redrive.domain.message import decode
 from redrive.domain.pools import handler_names
+from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.jobs.tasks.arguments import split_tags
@@ -44,6 +45,7 @@ from redrive.testing.eager import EagerRunner, next_due_without_repeats
 from redrive.testing.inbox import SandboxReceiver
 from redrive.testing.ledgers import ENVIRONMENT, ledger_in, temporary_ledger
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.payload_cipher import PayloadCipher
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.worker.queues.url import DATABASE
 lazy from redrive.app import Redrive
@@ -389,7 +391,7 @@ class Sandbox(ReportsWrongTypes):
             name: A task, handler name or event type to filter by. Defaults to all.
             connection: A transaction to read in, so that its uncommitted deliveries are included.
         """
-        ledger, query = self.app.ledger, partial(_read_deliveries, name)
+        ledger, query = self.app.ledger, partial(_read_deliveries, self.app._cipher, name)
         if connection is None:
             return ledger.read_sync(query)
         try:
@@ -524,15 +526,21 @@ def _arguments_of(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask
     return dict(zip(parameters, payload.get("args", ()), strict=False)) | payload.get("kwargs", {})
 
 
-def _read_deliveries(name: str | Task[..., Any] | DjangoTask | None, tx: Tx) -> list[SandboxDelivery]:
+def _read_deliveries(
+    cipher: PayloadCipher, name: str | Task[..., Any] | DjangoTask | None, tx: Tx
+) -> list[SandboxDelivery]:
     views = search_deliveries(tx, DeliveryFilter(), None, MAX_ITEMS).items
-    all_work = (_load_work(tx, view) for view in reversed(views))
+    all_work = (_load_work(cipher, tx, view) for view in reversed(views))
     return [work for work in all_work if name is None or _has_name(work, name)]
 
 
-def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
+def _load_work(cipher: PayloadCipher, tx: Tx, view: DeliveryView) -> SandboxDelivery:
     seq = timeline.resolve_seq(tx, view.id)
     content_type, body = tx.rows(sql("payload"), (seq,))[0]
+    if is_encrypted(content_type):
+        if not body:
+            return SandboxDelivery(view, None, pool_of(tx, seq))  # erased
+        content_type, body = original_type(content_type), cipher.decrypt("payload", view.tenant, bytes(body))
     message = decode(bytes(body), content_type)
     is_json = message.properties.get("content_type") == "application/json"
     return SandboxDelivery(view, json.loads(message.body) if is_json else message.body, pool_of(tx, seq))

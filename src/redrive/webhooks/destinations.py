@@ -565,7 +565,7 @@ class Destinations:
 
     @operation(Role.ADMIN, "encrypt stored secrets")
     def rekey(self, *, actor: str = "library", reason: str | None = None) -> RekeyResult:
-        """Encrypt every stored secret with the first of ``secret_keys``, so that the others can be removed.
+        """Encrypt all secrets and sensitive data with the first of ``secret_keys``, so that the others can be removed.
 
         It is safe to run while workers are sending, provided that they have the new key, and to repeat.
 

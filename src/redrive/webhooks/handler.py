@@ -15,6 +15,7 @@ from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.job_options import event_version_of
 from redrive.domain.outcome import (
     OWN_FAULT,
+    UNDECODABLE,
     Category,
     ExceptionText,
     Flag,
@@ -49,7 +50,6 @@ _DISABLED: Final = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
 _FORBIDDEN: Final = Outcome(OutcomeKind.PERMANENT, Category.FORBIDDEN_ADDRESS)
 _NO_DESTINATION: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
 _UNSUBSCRIBED: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
-_UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _UNREADABLE: Final = Outcome(OutcomeKind.DEFERRED, Category.UNDECODABLE)
 _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
 _AWAITING_CONFIGURATION: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
@@ -172,7 +172,7 @@ class WebhookHandler:
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
             )
         except Undecodable:
-            return _UNDECODABLE
+            return UNDECODABLE
         version = event_version_of(lease.options)
         error_location = self._catalog.loaded_schemas().check(lease.event_type or "", body, version)
         if error_location is not None:

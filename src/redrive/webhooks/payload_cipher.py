@@ -51,6 +51,12 @@ class PayloadCipher:
                     raise
         raise Undecodable(f"the encrypted {kind} was erased or altered")
 
+    def rekey(self, kind: DataKind, tenant: str, ciphertext: bytes) -> bytes:
+        """Return a ciphertext that the first key decrypts, which is the given one if possible."""
+        if ciphertext.startswith(self._keys.current_id.encode()):
+            return ciphertext
+        return self.encrypt(kind, tenant, self.decrypt(kind, tenant, ciphertext))
+
     def encrypt_item[Item: (NewDelivery, EventToInsert)](self, item: Item) -> Item:
         """Return a job or event with an encrypted payload and a keyed hash."""
         body = item.payload or b""
@@ -89,22 +95,38 @@ class PayloadCipher:
         keys, hash_key = _hash_keys.get(self._ledger, (None, b""))
         if keys is not self._keys:
             self._require_keys()
-            hash_key = self._ledger.lookup_sync(self._read_hash_key) or self._keys.derived_hash_key
-            _hash_keys[self._ledger] = self._keys, hash_key
+            hash_key = self._ledger.lookup_sync(self._load_hash_key)
         return hmac.digest(hash_key, f"{tenant}\0".encode() + data, "sha256")
 
     def store_hash_key(self, tx: Tx, now: int) -> None:
-        """Store the hash key, encrypted with the first key, unless it is stored that way already."""
-        rows = tx.rows(sql("stored_secret_list"), (HASH_KEY_OWNER,))
-        if not any(ciphertext.startswith(self._keys.current_id) for _, ciphertext in rows):
-            ciphertext = self._keys.encrypt(self._read_hash_key(tx) or self._keys.derived_hash_key, _HASH_KEY_CONTEXT)
-            tx.run(sql("hash_key_insert"), (HASH_KEY_OWNER, int(self._keys.current_id[:7], 16), ciphertext))
+        """Store the hash key, encrypted with the first key. It replaces one that a process without older keys chose."""
+        ciphertext = self._keys.encrypt(self._load_hash_key(tx), _HASH_KEY_CONTEXT)
+        number = 0
+        for number, stored in tx.rows(sql("stored_secret_list"), (HASH_KEY_OWNER,)):
+            if stored.startswith(self._keys.current_id):
+                tx.run(sql("stored_secret_replace"), (HASH_KEY_OWNER, number, stored, ciphertext))
+                return
+        tx.run(sql("hash_key_insert"), (HASH_KEY_OWNER, number + 1, ciphertext))
 
-    def _read_hash_key(self, tx: Tx) -> bytes | None:
+    def older_hash_keys(self, tx: Tx) -> list[int]:
+        """Return the numbers of the hash key's copies under other configured keys, which remain until a rekey."""
+        older_ids = self._keys.readable_ids() - {self._keys.current_id}
+        rows = tx.rows(sql("stored_secret_list"), (HASH_KEY_OWNER,))
+        return [number for number, ciphertext in rows if ciphertext[:KEY_ID_LENGTH] in older_ids]
+
+    def delete_older_hash_keys(self, tx: Tx, now: int) -> None:
+        """Record that a rekey has finished."""
+        for number in self.older_hash_keys(tx):
+            tx.run(sql("stored_secret_delete"), (HASH_KEY_OWNER, number))
+
+    def _load_hash_key(self, tx: Tx) -> bytes:
+        hash_key = self._keys.derived_hash_key
         for _, ciphertext in tx.rows(sql("stored_secret_list"), (HASH_KEY_OWNER,)):
             with suppress(SecretUnavailable):  # it belongs to a retired key, or to another application
-                return self._keys.decrypt(ciphertext, _HASH_KEY_CONTEXT).reveal()
-        return None
+                hash_key = self._keys.decrypt(ciphertext, _HASH_KEY_CONTEXT).reveal()
+                break  # the oldest applies
+        _hash_keys[self._ledger] = self._keys, hash_key
+        return hash_key
 
     def _require_keys(self) -> None:
         if not self._keys:

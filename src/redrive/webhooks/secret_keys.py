@@ -20,7 +20,7 @@ MIN_KEY_LENGTH: Final = 32
 KEY_ID_LENGTH: Final = 12
 _NONCE_BYTES: Final = 12
 _GENERATE_HINT: Final = "generate one with: openssl rand -base64 32"
-MISSING_KEYS_HINT: Final = f'set secret_keys = ["env:REDRIVE_SECRET_KEY"], and {_GENERATE_HINT}'
+MISSING_KEYS_HINT: Final = f'add "env:REDRIVE_SECRET_KEY" to secret_keys, and {_GENERATE_HINT}'
 _MISTYPED_REFERENCE: Final = re.compile(r"(?i:env|file):|\$\{?[A-Z][A-Z0-9_]*\}?$|(~|\.\.?|/[a-z]{3,}|/Users)/")
 """A variable or path that would otherwise become a guessable key. Base64 keys can start with a slash too."""
 

@@ -5,10 +5,11 @@ with the value, so a row that is copied to another destination cannot be decrypt
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from typing import Final
 
 from redrive.errors import RedriveError
@@ -19,10 +20,13 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
+from redrive.webhooks.payload_cipher import PayloadCipher
 from redrive.webhooks.secret_keys import KEY_ID_LENGTH, SecretKeys
 from redrive.webhooks.secrets import Secret, SecretUnavailable, stored_ref
+lazy from redrive.webhooks.payload_rekey import rekeyed_pages
 
 _BATCH_SIZE: Final = 500
+_REPLACE_SECRET: Final = "stored_secret_replace"  # noqa: S105 - the name of a statement
 
 
 class StoredSecrets:
@@ -90,41 +94,51 @@ class RekeyResult(Record):
     key_id: str
     """The ID of the first of ``secret_keys``."""
     encrypted: int
-    """Number of secrets that were encrypted again."""
+    """Number of secrets and sensitive payloads, results and checkpoints that were encrypted again."""
     unreadable: int
-    """Number of secrets that no configured key can decrypt. They are unchanged."""
+    """Number of such values that no configured key can decrypt. They are unchanged."""
 
 
 def rekey(ledger: Ledger, keys: SecretKeys, actor: str, reason: str | None) -> RekeyResult:
-    """Encrypt every stored secret with the current key, in batches. An interrupted call can be repeated."""
-    key_id = keys.current_id
-    position: tuple[str, int] = ("", 0)
+    """Encrypt all secrets and sensitive data with the current key, in batches. An interrupted call can be repeated."""
+    key_id, cipher = keys.current_id, PayloadCipher(keys, ledger)
     encrypted = unreadable = 0
 
-    def save(tx: Tx, now: int, replacements: list[tuple[str, int, str, str]]) -> int:
-        destinations.bump_revision(tx)
-        count = tx.many(sql("stored_secret_replace"), replacements)
+    def save(statement: str, replacements: list[Row], tx: Tx, now: int) -> int:
+        if statement == _REPLACE_SECRET:
+            destinations.bump_revision(tx)
+        count = tx.many(sql(statement), replacements)
         details = json.dumps({"key_id": key_id, "secrets": count})
         append_audit(tx, now, actor, "secrets.rekeyed", "ledger", reason, None, details)
         return count
 
+    ledger.transact_sync(cipher.store_hash_key, "operator")
+    for statement, replacements, unreadable_count in chain(
+        _rekeyed_secrets(ledger, keys), rekeyed_pages(ledger, cipher)
+    ):
+        unreadable += unreadable_count
+        if replacements:
+            encrypted += ledger.transact_sync(partial(save, statement, replacements), "operator")
+    ledger.transact_sync(cipher.delete_older_hash_keys, "operator")
+    return RekeyResult(key_id, encrypted, unreadable)
+
+
+def _rekeyed_secrets(ledger: Ledger, keys: SecretKeys) -> Iterator[tuple[str, list[Row], int]]:
+    """Yield the outdated secrets in the form of :func:`rekeyed_pages`."""
+    position: tuple[str, int] = ("", 0)
+
     def read_batch(tx: Tx) -> list[Row]:
-        return tx.rows(sql("stored_secret_outdated"), (key_id, *position, _BATCH_SIZE))
+        return tx.rows(sql("stored_secret_outdated"), (keys.current_id, *position, _BATCH_SIZE))
 
     while rows := ledger.read_sync(read_batch):
-        replacements = []
+        replacements: list[Row] = []
         for destination_id, number, ciphertext, tenant in rows:
             context = _context(tenant, destination_id, number)
-            try:
+            with suppress(SecretUnavailable):
                 value = keys.decrypt(ciphertext, context).reveal()
-            except SecretUnavailable:
-                unreadable += 1
-            else:
                 replacements.append((destination_id, number, ciphertext, keys.encrypt(value, context)))
-        if replacements:
-            encrypted += ledger.transact_sync(partial(save, replacements=replacements), "operator")
+        yield _REPLACE_SECRET, replacements, len(rows) - len(replacements)
         position = (rows[-1][0], rows[-1][1])
-    return RekeyResult(key_id, encrypted, unreadable)
 
 
 def check_keys(ledger: Ledger, keys: SecretKeys) -> list[CheckResult]:
@@ -143,4 +157,6 @@ def check_keys(ledger: Ledger, keys: SecretKeys) -> list[CheckResult]:
         return [failed(name, exc.message, exc.hint or "set the first of secret_keys")]
     if outdated := sum(count for key_id, count in counts.items() if key_id != current_id):
         return [warning(name, f"{outdated:,} stored secrets use an older key", "run: redrive ledger rekey")]
+    if ledger.read_sync(PayloadCipher(keys, ledger).older_hash_keys):
+        return [warning(name, "sensitive jobs and events may use an older key", "run: redrive ledger rekey")]
     return [ok(name, f"{sum(counts.values()):,} stored secrets, key {current_id}")]

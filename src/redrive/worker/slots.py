@@ -40,7 +40,7 @@ from redrive.worker.webhook_slots import WebhookSlots
 
 LONG_ATTEMPT_S: Final = 1.0
 _CLOSED_IN_HANDLER: Final = Flag.CLOSED_IN_HANDLER.value
-_AWAITING_KEY: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT, error="SecretUnavailable")
+_AWAITING_KEY: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
 _log = logging.getLogger("redrive.worker")
 
 

@@ -10,6 +10,7 @@ from typing import get_args
 from tests.docs.combinations.scenario import POLICY, SUBJECT
 
 from redrive.domain.pending import IfPending
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.units import MINUTE
 
 
@@ -46,6 +47,15 @@ class Option:
 class ContextOption(Option):
     def applies(self, scenario):
         return all(getattr(scenario.run, name) == value for name, value in self.arguments.items())
+
+
+class Sensitive(Option):
+    def configure(self, scenario):
+        scenario.app.configure_webhooks(secret_keys="env:REDRIVE_SECRET_KEY")
+        super().configure(scenario)
+
+    def applies(self, scenario):
+        return is_encrypted(scenario.view.content_type)
 
 
 class RetryPolicy(Option):
@@ -190,6 +200,7 @@ OPTIONS = {
     "timeout": [Timeout(timeout="0.2s")],
     "retry_on": [RetryOn(retry_on=[ConnectionError])],
     "on_failure": [OnFailure(on_failure="cleanup")],
+    "sensitive": [Sensitive(sensitive=True)],
     "priority": [Option(priority=0)],
     "policy": [RetryPolicy(policy=replace(POLICY, max_attempts=7))],
     "destination": [Option(destination="crm")],

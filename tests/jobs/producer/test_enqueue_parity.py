@@ -17,6 +17,7 @@ from redrive.api.submissions import NewJob
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.sensitive import is_encrypted
 from redrive.jobs.producer.job_spec import EnqueueOptions
 
 OPTIONS = {
@@ -112,6 +113,15 @@ def test_every_way_stores_the_same_job_and_needs_no_key(ways):
         fields = ("tenant", "scope", "destination", "priority", "policy_version")
         stored = {tuple(getattr(view, name) for name in fields) for view in map(app.show, ids)}
         assert len(stored) == 1, stored
+
+
+@pytest.mark.slow
+def test_every_way_encrypts_a_sensitive_job(ways):
+    app, functions = ways
+    del functions["cli"]  # the fixture cannot pass a flag without a value
+    app.configure_webhooks(secret_keys="k" * 32)
+    for name, enqueue in functions.items():
+        assert is_encrypted(app.show(enqueue(sensitive=True)).content_type), name
 
 
 @pytest.mark.slow

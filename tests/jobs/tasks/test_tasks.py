@@ -111,7 +111,7 @@ def test_task_arguments_are_serialized_to_the_expected_json(app, annotation, val
         (list[Line], [Line("hunter2")], "value.0.price:"),
         (list[Line], [DiscountedLine(Decimal(1), 5)], "value.0:"),
         (dict[str, int], {"hunter2@example.org": "x"}, "value.*:"),
-        (SecretStr, SecretStr("hunter2"), "value:"),
+        (Any, SecretStr("hunter2"), "value:"),
         (float | None, float("nan"), "value:"),
         (Any, {"currency": Currency.EUR}, "value.currency:"),
         (Any, {1: "hunter2", "1": "hunter2"}, "value:"),

@@ -95,7 +95,7 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
 
 
 def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
-    """Encrypt all stored secrets with the first key in secret_keys.
+    """Encrypt all stored secrets and sensitive jobs and events with the first key in secret_keys.
 
     First append the new key in every process. When all have it, move it to the front and run this command. After it
     succeeds, remove the old key. It is safe to run while workers are sending, and to repeat. Exits with 1 if no
@@ -116,7 +116,7 @@ def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
         output.line(f"{plural(result.unreadable, 'secret')} cannot be decrypted with any of secret_keys", style="red")
         output.note(
             "add the missing key to secret_keys and run this command again; if the key is lost, rotate the affected "
-            "endpoints' secrets and set their headers again"
+            "endpoints' secrets, set their headers again, and cancel the affected sensitive deliveries"
         )
     else:
         output.note("all stored secrets use this key; once every process has it first, you can remove the others")

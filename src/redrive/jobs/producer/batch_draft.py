@@ -32,6 +32,7 @@ from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Conflict, InvalidInput
 from redrive.jobs.producer.batch_members import add_members
 from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.plain_duplicates import decrypted, has_encrypted_jobs, match_plain_jobs
 from redrive.jobs.producer.producer import MIB, Producer, webhook_targets
 from redrive.jobs.producer.results import created_jobs, to_jobs
 from redrive.jobs.producer.unset_fields import earlier_payload, earlier_payload_hash
@@ -95,6 +96,9 @@ class BatchDraft:
         self._webhook_targets: set[tuple[str, str]] = set()
         self._policies: dict[int, ResolvedPolicy] = {}
         self._digest = hashlib.sha256()
+        self._plain_digest = hashlib.sha256()
+        """The digest that the batch has if it was stored before its handlers became sensitive."""
+        self._has_encrypted_jobs = self._matches_plain_jobs = False
         self._adding_job = own_job() if batch_id else None
         self._is_job_unknown = bool(batch_id) and has_tenants() and current_owner() is UNKNOWN
         self._additions = _Additions()
@@ -145,6 +149,7 @@ class BatchDraft:
         for name, spec in callbacks.items():
             if spec is not None:
                 self._digest.update(f"\0{name}".encode())
+                self._plain_digest.update(f"\0{name}".encode())
                 self._callbacks[name] = callback_request(self._prepare([spec], name))
 
     def _spool_chunk(self, specs: list[JobSpec]) -> None:
@@ -175,7 +180,11 @@ class BatchDraft:
             request = self._producer._prepare_jobs(specs, self._allow_unknown, self._connection)
             self._webhook_targets |= webhook_targets(request.items)
             chain.result = created_jobs(request.items) if self._producer.hooks._registered.enqueue else []
-        self._digest.update(b"".join([job.handler.encode() + earlier_payload_hash(job) for job in request.items]))
+        self._digest.update(content := _content_of(request.items))
+        if has_encrypted_jobs(request):
+            self._has_encrypted_jobs = True
+            content = _content_of(decrypted(self._producer._cipher, job) for job in request.items)
+        self._plain_digest.update(content)
         policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
         self._policies.update((policy.version, policy) for policy in policies.values())
         return request
@@ -211,6 +220,9 @@ class BatchDraft:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
         content = identity.derive_id("member", *origin, canonical_json(earlier_payload(spec.payload)), *self._position)
+        known = self._producer._known_handlers.get(spec.handler)
+        if spec.sensitive or (known is not None and known.is_sensitive) or self._adding_job._lease.is_sensitive:
+            content = self._producer._cipher.keyed_hash(spec.tenant, content)[:16]  # the key is visible to operators
         self._keyless_counts[content] += 1
         return replace(spec, key=(content.hex(), self._additions.counts[content] + self._keyless_counts[content]))
 
@@ -266,7 +278,7 @@ class BatchDraft:
             self.batch_id = identity.to_text(batches.PREFIX, raw_id)
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
             if not inserted:
-                if bytes(batches.get_batch(tx, self.batch_id).digest) != digest:
+                if bytes(batches.get_batch(tx, self.batch_id).digest) not in (digest, self._plain_digest.digest()):
                     raise Conflict(
                         f"batch key {key_text!r} was already used with different members or callbacks",
                         param="key",
@@ -312,6 +324,15 @@ class BatchDraft:
 
     def commit(self, operation: Operation[int]) -> int:
         """Run :meth:`create`'s operation or :meth:`extend`, in the caller's transaction if there is one."""
+        try:
+            return self._commit(operation)
+        except Conflict:
+            if not self._has_encrypted_jobs:
+                raise
+        self._matches_plain_jobs = True
+        return self._commit(operation)
+
+    def _commit(self, operation: Operation[int]) -> int:
         self._producer._check_webhook_targets(self._webhook_targets)
         with self._producer._rejections:
             connection = self._transaction()
@@ -329,6 +350,15 @@ class BatchDraft:
         """Run :meth:`commit` without blocking the event loop."""
         if self._connection is None:  # waiting for a lock must not occupy the ledger threads that a worker needs
             return await self._producer._call_in_thread(self.commit, operation)
+        try:
+            return await self._commit_async(operation)
+        except Conflict:
+            if not self._has_encrypted_jobs:
+                raise
+        self._matches_plain_jobs = True
+        return await self._commit_async(operation)
+
+    async def _commit_async(self, operation: Operation[int]) -> int:
         if self._webhook_targets:
             await asyncio.to_thread(self._producer._check_webhook_targets, self._webhook_targets)
         with self._producer._rejections:
@@ -347,6 +377,8 @@ class BatchDraft:
         """Return the request that has the operation's effect, or None if the operation itself must run."""
         is_write = (self._new_batch is not None and not self._lacks_tenant) or operation == self.extend
         if not is_write or not opening.is_postgres(self._producer.url) or current_dry_run() is not None:
+            return None
+        if self._matches_plain_jobs:
             return None
         if self._chunk_count > 1 and (connection is None or self._spool.tell() > _MAX_JOINED_MIB * MIB):
             return None
@@ -413,6 +445,8 @@ class BatchDraft:
         enqueued: Counter[tuple[str, str]] = Counter()
         self._traced.clear()
         for request in self._requests():
+            if self._matches_plain_jobs:
+                request = match_plain_jobs(self._producer._cipher, request, tx)
             results = self._ledger.submit_own(tx, now, request)
             pairs = list(zip(request.items, results, strict=True))
             created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]
@@ -423,6 +457,10 @@ class BatchDraft:
             for kind in ("tenant", "handler", "destination"):
                 enqueued.update((kind, getattr(item, kind)) for item, _ in created)
         return added_count, newest_seq
+
+
+def _content_of(jobs: Iterable[NewDelivery]) -> bytes:
+    return b"".join([job.handler.encode() + earlier_payload_hash(job) for job in jobs])
 
 
 def _open_spool() -> IO[bytes]:

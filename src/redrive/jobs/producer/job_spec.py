@@ -148,8 +148,8 @@ def prepare_job(
     """Validate a job and build its delivery.
 
     ``known`` is its handler, if registered in this application. Otherwise, ``registered_policy`` looks up its policy.
-    ``has_legacy_ids`` is false if the ledger is known to have none, which saves deriving them. ``encrypt`` is needed for
-    a sensitive job whose handler is not known.
+    ``has_legacy_ids`` is false if the ledger is known to have none, which saves deriving them. ``encrypt`` is needed
+    for a sensitive job whose handler is not known.
     """
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key

@@ -25,6 +25,7 @@ from redrive.jobs.producer.hooks import Hooks
 from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
+from redrive.jobs.producer.plain_duplicates import has_encrypted_jobs, match_plain_jobs
 from redrive.jobs.producer.registered_policies import preload_policies, registered_policy
 from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.jobs.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
@@ -371,7 +372,16 @@ class Producer(SubmitMixin):
                 request = EnqueueRequest(self._path, self._producer_name, batch.items)
                 return self._to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
-        return self._to_jobs(request.items, self._submit(request, connection))
+        try:
+            return self._to_jobs(request.items, self._submit(request, connection))
+        except Conflict:
+            if not has_encrypted_jobs(request):
+                raise
+            if (
+                matched := self.ledger.lookup_sync(partial(match_plain_jobs, self._cipher, request), connection)
+            ) == request:
+                raise
+        return self._to_jobs(matched.items, self._submit(matched, connection))
 
     async def enqueue_async(
         self, handler: str, payload: Any = None, *, allow_unknown: bool = False, **arguments: Unpack[EnqueueOptions]
@@ -402,7 +412,16 @@ class Producer(SubmitMixin):
         if allow_unknown:
             await preload_policies(self.ledger, {spec.handler for spec in specs} - self._known_handlers.keys())
         request = self._job_request(specs, allow_unknown, connection)
-        return self._to_jobs(request.items, await self._submit_async(request, connection))
+        try:
+            return self._to_jobs(request.items, await self._submit_async(request, connection))
+        except Conflict:
+            if not has_encrypted_jobs(request):
+                raise
+            match, ledger = partial(match_plain_jobs, self._cipher, request), self.ledger
+            matched = await (ledger.lookup(match) if connection is None else ledger.lookup_in_async(match, connection))
+            if matched == request:
+                raise
+        return self._to_jobs(matched.items, await self._submit_async(matched, connection))
 
     def _to_jobs(self, items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
         return with_state_reader(to_jobs(items, results), self._read_state)

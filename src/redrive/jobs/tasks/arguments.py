@@ -81,6 +81,11 @@ class Arguments:
         """Resolve the function's return annotation."""
         return self.resolve(self.signature.return_annotation)
 
+    @cached_property
+    def has_secrets(self) -> bool:
+        """Whether a parameter's type contains a ``SecretStr`` or ``SecretBytes``. Raises for an undefined type."""
+        return any(codec.has_secrets for codec in self._codecs.values())
+
     def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Validate a call and return its payload. Raises ``TypeError`` or :class:`PayloadInvalid`."""
         payload: dict[str, Any] = {}

@@ -11,15 +11,16 @@ from types import GenericAlias
 from typing import Any, Final, get_args
 
 from pydantic import MISSING, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
-from pydantic_core import CoreConfig, SchemaValidator, to_json
+from pydantic_core import CoreConfig, SchemaSerializer, SchemaValidator, to_json
 
 from redrive.domain.payload import LongDecimal, has_long_decimal
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.jobs.tasks.extra_fields import forbid_extra_fields
+from redrive.jobs.tasks.secret_fields import unmask_secrets
 from redrive.jobs.tasks.type_tags import apply_tags, find_tags, members_of
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
-_CORE_CONFIG: Final = CoreConfig(val_json_bytes="base64")
+_CORE_CONFIG: Final = CoreConfig(ser_json_bytes="base64", val_json_bytes="base64")
 _UNKNOWN_FIELD_ERRORS: Final = ("extra_forbidden", "unexpected_keyword_argument")
 _MAX_ERRORS: Final = 5
 _MAX_PATH: Final = 8  # a container may contain itself
@@ -37,11 +38,14 @@ class Codec:
     """Stores values of one type as JSON and restores them. ``name`` identifies the value in error messages.
 
     Undeclared fields are refused, unless their type sets pydantic's ``extra``, or ``ignores_extra`` is true.
+    A ``SecretStr`` or ``SecretBytes`` is refused too, unless the caller encrypts the JSON and sets ``stores_secrets``.
 
     Raises :class:`ConfigError` for an unsupported type, and ``NameError`` if the type refers to an undefined one.
     """
 
-    def __init__(self, name: str, annotation: Any, *, ignores_extra: bool = False) -> None:
+    def __init__(
+        self, name: str, annotation: Any, *, ignores_extra: bool = False, stores_secrets: bool = False
+    ) -> None:
         self._name = name
         self._scalar = annotation if annotation in (int, str, bool, float) else None
         self._is_untyped = annotation in (Any, Any | None)
@@ -59,9 +63,14 @@ class Codec:
                 hint=_SENTINEL_HINT if _has_sentinel(annotation) else _SUPPORTED_TYPE_HINT,
             ) from exc
         schema = adapter.core_schema if ignores_extra else forbid_extra_fields(adapter.core_schema)
+        secrets: list[type] = []
+        schema = unmask_secrets(schema, secrets) if stores_secrets else schema
+        self.has_secrets = bool(secrets)
         # A model's prebuilt validator would take the place of its changed schema.
         self._validator = SchemaValidator(schema, _CORE_CONFIG, _use_prebuilt=False)
-        self._serializer = adapter.serializer
+        self._serializer = (
+            SchemaSerializer(schema, _CORE_CONFIG, _use_prebuilt=False) if secrets else adapter.serializer
+        )
 
     def dump(self, value: Any) -> Any:
         """Validate a value and return its JSON form. Raises :class:`PayloadInvalid` unless :meth:`load` restores it."""

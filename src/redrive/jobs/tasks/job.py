@@ -1,7 +1,9 @@
 """The job that enqueuing a task returns, and the conversion of its result."""
 
+import contextlib
 import dataclasses
 import json
+import sys
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import cached_property
@@ -10,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, overload
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.jobs.producer.results import Job, with_state_reader
 from redrive.jobs.tasks.arguments import UNRESOLVED_ERRORS
+from redrive.jobs.tasks.scalar_codec import create_codec
 lazy from redrive.domain.text_values import as_text
 lazy from redrive.jobs.producer.producer import Producer
 lazy from redrive.jobs.results import Results
@@ -34,9 +37,19 @@ class ReturnValue:
         from redrive.jobs.tasks.codec import Codec
 
         try:
-            return Codec("result", self._annotation(), ignores_extra=True)
+            return Codec("result", self._annotation(), ignores_extra=True, stores_secrets=self.has_secrets)
         except (ConfigError, *UNRESOLVED_ERRORS):  # these must not stop a task whose result nobody reads
             return Codec("result", Any)
+
+    @cached_property
+    def has_secrets(self) -> bool:
+        """Whether results are stored, and their type contains a ``SecretStr`` or ``SecretBytes``."""
+        if self._results is not None:
+            with contextlib.suppress(Exception):  # secrets then stay masked, and the job must still run
+                annotation = self._annotation()
+                # Without pydantic there is no secret type, and a producer need not wait for its import.
+                return "pydantic" in sys.modules and create_codec("result", annotation).has_secrets
+        return False
 
     @property
     def results(self) -> Results:

@@ -20,6 +20,8 @@ _SCALARS: Final = (int, str, bool, float, NoneType)
 class ScalarCodec:
     """Behaves as a :class:`Codec`, but creates one only for a value that needs conversion or may be invalid."""
 
+    has_secrets = False
+
     def __init__(self, name: str, annotation: Any, types: tuple[type, ...]) -> None:
         self._name = name
         self._annotation = annotation
@@ -61,7 +63,7 @@ def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
     types = get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
     if all(member in _SCALARS for member in types):
         return ScalarCodec(name, annotation, types)
-    return _pydantic_codec(name, annotation)
+    return _pydantic_codec(name, annotation, stores_secrets=True)
 
 
 def dump_object(value: object) -> object:
@@ -78,8 +80,8 @@ def _payload_codec(annotation: Any) -> Codec:
     return _pydantic_codec("payload", annotation)
 
 
-def _pydantic_codec(name: str, annotation: Any) -> Codec:
+def _pydantic_codec(name: str, annotation: Any, *, stores_secrets: bool = False) -> Codec:
     with FORK_LOCK:  # a fork must not interrupt an import
         from redrive.jobs.tasks.codec import Codec
 
-        return Codec(name, annotation)
+        return Codec(name, annotation, stores_secrets=stores_secrets)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, Unpack, cast
 
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
-from redrive.errors import InvalidInput, PayloadInvalid
+from redrive.errors import ConfigError, InvalidInput, PayloadInvalid
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec
 from redrive.jobs.producer.producer import Producer
 from redrive.jobs.producer.results import Job
@@ -106,12 +106,12 @@ class Task[**P, R]:
             PayloadInvalid: An argument does not match its annotation, or cannot be restored from JSON.
             RedriveError: Any error of :meth:`Redrive.enqueue`.
         """
-        job = self._app.enqueue(self.name, self._payload(args, kwargs), **self._options)
+        job = self._app.enqueue(self.name, self._payload(args, kwargs), **self._job_options())
         return task_job(job, self._returns, self._app)
 
     async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskJob[R]:
         """Enqueue a job without blocking the event loop. See :meth:`enqueue`."""
-        job = await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._options)
+        job = await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._job_options())
         return task_job(job, self._returns, self._app)
 
     def job(self, delivery_id: str) -> TaskJob[R]:
@@ -120,10 +120,20 @@ class Task[**P, R]:
 
     def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
         """Describe a job for :meth:`Redrive.enqueue_many`. Takes the same arguments as :meth:`enqueue`."""
-        options = dict(self._options)
+        options = dict(self._job_options())
         if options.pop("connection", None) is not None:
             raise InvalidInput("pass connection to enqueue_many(), not to each job in the batch", param="connection")
         return JobSpec(self.name, self._payload(args, kwargs), **options)
+
+    def _job_options(self) -> dict[str, Any]:
+        """Return a new job's options. A payload with unmasked secrets stays sensitive in any application or client."""
+        return {**self._options, "sensitive": True} if self._arguments.has_secrets else self._options
+
+    def _has_secrets(self) -> bool:
+        try:
+            return self._returns.has_secrets or self._arguments.has_secrets
+        except ConfigError:  # enqueuing or running the task reports the undefined type
+            return False
 
     def _payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Convert a call's arguments to a job payload, counting invalid payloads in the rejection statistics."""

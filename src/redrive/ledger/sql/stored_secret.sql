@@ -9,7 +9,7 @@ SELECT number, ciphertext FROM {schema}.stored_secret WHERE destination_id = $1:
 INSERT INTO {schema}.stored_secret (destination_id, number, ciphertext) VALUES ($1::text, $2::integer, $3::text)
 
 -- name: hash_key_insert
--- $1 the empty destination ID $2 a number derived from the encrypting key's ID $3 ciphertext
+-- Workers that start together store the same key. $1 the empty destination ID $2 number $3 ciphertext
 INSERT INTO {schema}.stored_secret (destination_id, number, ciphertext) VALUES ($1::text, $2::integer, $3::text)
 ON CONFLICT DO NOTHING
 

@@ -234,3 +234,16 @@ class FailureReports(SandboxCase):
         flaky.using(backend="retrying").enqueue(2)
         self.box.drain()
         assert mail.outbox == []
+
+
+class SensitiveDefault(TransactionTestCase):
+    def test_result_is_readable_before_and_after_the_arguments_are_erased(self):
+        calls.clear()
+        handler = app._handlers[echo.module_path]
+        with patch.object(handler, "is_sensitive", True), DjangoSandbox() as box:
+            app.configure_webhooks(secret_keys="k" * 32)
+            result = echo.enqueue("hunter2")
+            assert echo.get_result(result.id).args == ["hunter2"]
+            box.drain()
+            finished = echo.get_result(result.id)
+            assert (calls, finished.args, finished.return_value) == (["hunter2"], [], "hunter2")

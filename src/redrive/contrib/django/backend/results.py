@@ -19,6 +19,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.job_options import enqueued_at_of
 from redrive.domain.outcome import Category
 from redrive.domain.pools import time_in_django_key
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
 from redrive.jobs.results import read_result
 from redrive.ledger.queries import timeline
@@ -74,7 +75,7 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     attempts = [attempt for attempt in timeline.load_attempts(tx, seq) if "snoozed" not in attempt.flags]
     status, finished_at, value = _STATUS[view.disposition], None, None
     if status == TaskResultStatus.SUCCESSFUL:
-        result = read_result(tx, delivery_id)
+        result = read_result(tx, delivery_id, AppInternals(app).cipher)
         value = result.value if result.omitted is None else unavailable(result.omitted)
         finished_at = attempts[-1].ended_at if attempts else view.first_queued_at
     elif status == TaskResultStatus.FAILED:
@@ -93,7 +94,12 @@ def read_running_history(tx: Tx, lease: Lease) -> TaskHistory:
 
 def read_call(tx: Tx, delivery_id: str, task: Task | None = None) -> TaskCall:
     """Read the call that a job stores. ``task`` is that of the job's handler, unless the handler is a queue's."""
-    ((_, body),) = tx.rows(sql("payload"), (timeline.resolve_seq(tx, delivery_id),))
+    ((content_type, body),) = tx.rows(sql("payload"), (seq := timeline.resolve_seq(tx, delivery_id),))
+    if is_encrypted(content_type):
+        view = timeline.load_delivery(tx, seq)
+        if not body:  # the arguments are erased
+            return TaskCall(view.scope or "" if task is None else task.module_path)
+        body = AppInternals(app).cipher.decrypt("payload", view.tenant, bytes(body))
     payload = json.loads(bytes(body))
     return TaskCall.parse(payload) if task is None else TaskCall.parse_for(task, payload)
 
