@@ -75,6 +75,7 @@ AUDIT_DETAILS = {
     "recovery.started": "Digest of the preview | The selection and counts",
     "redrive.approve redrive.done redrive.end redrive.halt redrive.plan redrive.rate redrive.reject redrive.resume "
     "redrive.start": "Replay ID | The digest, with the state, rate or result. A plan also has its `selection`",
+    "redrive.halt_all": "`replays` | None. It has the reason for halting several tenants' replays at once",
     "retention.purged": "`ledger` | Deleted counts, rules, duration, and open dead letters kept (`held`)",
     "retention.holds_retired": "`cleanup` | The forgotten policies, and the legal hold sources that were retired",
     "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",

@@ -97,7 +97,22 @@ def test_pausing_requires_a_reason_and_records_it(rig, button):
 
     result = visible(press(ops, overview, button, reason="wrong secret"))
     assert ("Paused 2 replays" if button == "Pause all replays" else "Halted by you") in result
-    assert rig.app.plans.show(replays[0]).decided_why == "wrong secret"
+    assert "wrong secret" in page_text(ops, "/audit")
+    if button == "Pause replay":
+        assert rig.app.plans.show(replays[0]).decided_why == "wrong secret"
+
+
+@pytest.mark.promise("tenant-scope")
+def test_tenant_user_cannot_read_the_reason_for_pausing_the_replays_of_several_tenants(rig):
+    own, _ = (rig.app.recover(tenant=tenant, reason="fixed").replay.id for tenant in ("acme", "globex"))
+    rig.app.releases._step(own)
+    assert len(rig.app.releases.halt_all(reason="globex contract 77", actor="ann")) == 2
+
+    ada = rig.browser("ada", Role.ADMIN, ["acme"])
+    letters = rig.app.operations.dead_letters(DeadLetterFilter(tenant="acme")).items
+    for path in ("/", "/audit", f"/redrives/{own}", *(f"/deliveries/{letter.delivery}" for letter in letters)):
+        assert "globex" not in ada.get(path).text, path
+    assert "globex contract 77" in page_text(rig.browser(), "/audit")
 
 
 @pytest.mark.promise("tenant-scope")

@@ -58,6 +58,7 @@ _TEMPLATES: Final = {
     "event_type.schema": "changed the schema of {}",
     "retention.purged": "deleted records past their retention period",
     "recovery.rules": "changed the replay approval threshold",
+    "redrive.halt_all": "halted the replays of several tenants",
     "queue.imported": "imported dead letters of {}",
     "queue.import_stopped": "stopped importing dead letters of {}",
     "queue.peeked": "viewed dead letters of {} in the broker",

@@ -488,7 +488,7 @@ def test_expired_approval_prevents_resuming_a_halted_replay(harness: LedgerHarne
     releases.resume(view.id, reason="right secret")
     releases.halt(view.id, reason="wrong after all")
     harness.pass_time(1)
-    with pytest.raises(Conflict, match="ben's approval expired at 2027-01-15 10:") as raised:
+    with pytest.raises(Conflict, match="approval by ben expired at 2027-01-15 10:") as raised:
         releases.resume(view.id, reason="weeks later")
     assert f"redrive cancel {view.id} --reason ..." in str(raised.value.hint)
 

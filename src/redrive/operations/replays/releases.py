@@ -37,6 +37,7 @@ from redrive.operations.replays.planner import audit_facts, begin_release
 from redrive.operations.replays.sequence_order import check_group_order
 from redrive.operations.replays.steps import POLL_INTERVAL_S, halt, set_state, withdraw_unstarted
 
+_SHARED_HALT: Final = "all replays were halted, and the audit log has the reason"
 _LOCK_WAIT_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
 _RETRY_S: Final = 0.02
@@ -128,6 +129,9 @@ class Releases:
     def halt_all(self, *, reason: str, actor: str = "library") -> list[str]:
         """Halt every running replay that the actor may access, and return their IDs.
 
+        If the replays belong to different tenants, only the audit entry ``redrive.halt_all`` has the reason, because
+        a tenant's users can read the reasons on their own replays.
+
         Args:
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
@@ -140,15 +144,20 @@ class Releases:
         check_reason(reason)
         halted: dict[str, set[int]] = {}
         busy_error: LedgerBusy | None = None
-        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("replay_live"))):
-            if state == ReplayState.RELEASING:
-                try:
-                    halted[replay_id] = self._stop(replay_id, reason, actor)
-                except Conflict, NotFound:
-                    continue  # already ended or halted, or outside the actor's scope
-                except LedgerBusy as exc:
-                    busy_error = exc
+        running = self._ledger.peek_sync(lambda tx: _find_running(tx, actor))
+        is_shared = len({frozenset(view.shown.get("tenants", ())) for view in running}) > 1
+        for view in running:
+            try:
+                halted[view.id] = self._stop(view.id, _SHARED_HALT if is_shared else reason, actor)
+            except Conflict, NotFound:
+                continue  # already ended or halted
+            except LedgerBusy as exc:
+                busy_error = exc
         self._withdraw_locked(halted)
+        if is_shared and halted:
+            self._ledger.transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "redrive.halt_all", "replays", reason), "operator"
+            )
         if busy_error is not None:
             raise busy_error
         if any(
@@ -230,7 +239,7 @@ class Releases:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
                 raise Conflict(
-                    f"{view.approver}'s approval expired at {format_utc(view.expires_at)}",
+                    f"the approval by {view.approver} expired at {format_utc(view.expires_at)}",
                     param="id",
                     hint=f"cancel the replay, then create a new plan: redrive cancel {view.id} --reason ...",
                 )
@@ -301,16 +310,7 @@ class Releases:
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def list_running(self, *, actor: str = "library") -> Sequence[ReplayView]:
         """List the running replays that ``actor`` may access, oldest first."""
-
-        def query(tx: Tx) -> list[ReplayView]:
-            running_ids = [text_id for text_id, state in tx.rows(sql("replay_live")) if state == ReplayState.RELEASING]
-            return [
-                view
-                for view in (replay_plans.get_replay(tx, text_id) for text_id in running_ids)
-                if lookup.can_view_replay(actor, view)
-            ]
-
-        return self._ledger.read_sync(query)
+        return self._ledger.read_sync(lambda tx: _find_running(tx, actor))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/reasons", "list_redrive_reasons"))
     def reasons(self, replay_id: str, *, actor: str = "library") -> Sequence[ReplayReasonCount]:
@@ -445,3 +445,9 @@ class Releases:
     def _step(self, replay_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
         return self._driver.step(replay_id).pause_s
+
+
+def _find_running(tx: Tx, actor: str) -> list[ReplayView]:
+    running_ids = [text_id for text_id, state in tx.rows(sql("replay_live")) if state == ReplayState.RELEASING]
+    views = (replay_plans.get_replay(tx, text_id) for text_id in running_ids)
+    return [view for view in views if lookup.can_view_replay(actor, view)]
