@@ -13,6 +13,7 @@ from tests.support.policies import full_policy
 from tests.support.reads_support import ledger_location
 
 from redrive import UNIQUE
+from redrive.domain.outcome import Category
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
 
 ONCE = full_policy(max_attempts=1, max_age=24 * HOUR)
@@ -178,3 +179,19 @@ def test_search_finds_an_argument_with_a_colon_and_marks_a_match_inside_a_longer
     command = ("delivery", "list", "--search", "ORD-4711", "--ledger", rig.desk.url, "--environment", "test")
     assert ok(*command, "-o", "json").json["partial"] == [longer]
     assert (longer in ok(*command).err, wanted in ok(*command).err) == (True, False)
+
+
+@pytest.mark.slow
+def test_later_410_or_deploy_does_not_change_a_dead_letters_history(rig):
+    crm = rig.destination("crm")
+    webhook, job = rig.publish()[0], enqueue(rig)
+    rig.work({"crm": replace(INVALID, category=Category.GONE, status=410)}, handlers=["webhook"])
+    work(rig, BUG)
+    rig.desk.change("INSERT INTO @idempotent_handler VALUES ('job', 0)")
+    before = [rig.app.operations.timeline(delivery) for delivery in (webhook, job)]
+    assert [timeline[-1].kind for timeline in before] == ["dead_letter"] * 2
+
+    rig.desk.pass_time(HOUR)
+    rig.app.destinations._disable_gone(crm)
+    rig.desk.change("DELETE FROM @idempotent_handler")
+    assert [rig.app.operations.timeline(delivery) for delivery in (webhook, job)] == before

@@ -100,7 +100,7 @@ def test_reworded_disable_reasons_keep_their_meaning(rig, endpoint, monkeypatch)
     monkeypatch.setattr("redrive.endpoints.service.DISABLED_MANUALLY", "reworded too")
     rig.app.destinations._disable_gone(endpoint)
     assert disabled_reason(rig, endpoint) == "gone"
-    assert rig.app.ledger.read_sync(lambda tx: tx.rows(sql("destination_gone"), (endpoint,)))[0][0]
+    assert rig.app.ledger.read_sync(lambda tx: tx.rows(sql("destination_gone"), (endpoint, 0, 2**62)))[0][0]
     rig.app.endpoints("acme").disable(endpoint, actor=CUSTOMER)
     assert disabled_reason(rig, endpoint) == "manual"
 

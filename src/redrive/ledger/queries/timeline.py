@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Any, Final, NamedTuple
 
 from redrive.domain.delivery import Disposition, ReasonCode
-from redrive.domain.effect import Ambiguity, ambiguity_of
+from redrive.domain.effect import ambiguity_of
 from redrive.domain.handlers import has_registered_destinations, is_http_job
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.outcome import UNSTARTED, Category
@@ -17,7 +17,7 @@ from redrive.domain.services import GATEWAY_TIMEOUTS
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.queries.ambiguity import IMPORTED, assess_effects, with_effects
+from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, with_effects
 from redrive.ledger.queries.own_reasons import readable_pause, readable_reason
 from redrive.ledger.queries.parents import describe_parent
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, format_iso, format_span, hold_word
@@ -153,7 +153,6 @@ class _Timeline:
         self.generations = tx.rows(sql("generations"), (seq,))
         self.transitions = [_Transition(*row) for row in tx.rows(sql("transitions"), (seq,))]
         self.dead = tx.rows(sql("dead_letters"), (seq,))
-        self.evidence = assess_effects(tx, [seq])[seq].attempts if self.dead else []
         self.repeats = tx.rows(sql("repeats"), (seq,))
         """The first few times that the delivery was enqueued again. ``totals`` counts all (duplicates, conflicts)."""
         self.totals = next(iter(tx.rows(sql("repeats_of"), (seq,))), (0, 0))
@@ -487,14 +486,15 @@ class _Timeline:
 
     def _add_dead_letter(self, row: Row) -> None:
         number, generation, state, cause, category, count, died_at, _ = row
-        # Only the attempts before this dead letter count, so that a replay does not change the entry.
-        earlier = [attempt for attempt in self.evidence if attempt.generation <= generation]
+        # Only the attempts before this dead letter count, so that no later replay, deploy or 410 changes the entry.
+        earlier = [attempt for attempt in self.attempts if attempt.generation <= generation]
         is_imported = any(entry.kind == IMPORTED for entry in self.transitions)
-        ambiguous = ambiguity_of(earlier, imported=is_imported) not in (None, Ambiguity.IDEMPOTENT)
+        ambiguous = ambiguity_of(map(attempt_evidence, earlier), imported=is_imported) is not None
         ambiguity_note = "; it may still have taken effect" if ambiguous else ""
-        was_disabled = category == Category.GONE and bool(
-            self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0]
-        )
+        was_disabled = False
+        if category == Category.GONE and earlier:  # a worker disables the destination before it records the response
+            params = (self.view.destination, earlier[-1].started_at, died_at)
+            was_disabled = bool(self.tx.rows(sql("destination_gone"), params)[0][0])
         disabled_note = "; 410 Gone disabled its destination" if was_disabled else ""
         label = f"dead letter {number}" if self.sees_all else "dead letter"
         self.add(

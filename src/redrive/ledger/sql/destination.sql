@@ -65,10 +65,11 @@ WHERE destination_id = $1::text AND enabled = 0
   AND (probe_at IS NOT NULL OR ({destination_code} = 'customer' AND $4::text <> 'customer'))
 
 -- name: destination_gone
--- Whether the audit log shows that a 410 response ever disabled the destination. $1 destination
+-- Whether the audit log shows that a 410 response disabled the destination in a period. $1 destination $2 start $3 end
 SELECT EXISTS (
     SELECT 1 FROM {schema}.audit
     WHERE target = $1::text AND action = 'destination.disable' AND {audit_code} = 'gone'
+      AND at + 0 BETWEEN $2::bigint AND $3::bigint
 )
 
 -- name: hold_pending (postgres)
