@@ -8,7 +8,7 @@ from base64 import urlsafe_b64decode
 
 import pytest
 from starlette.testclient import TestClient
-from tests.support.portal_rig import MOUNT, Visitor, action_routes, errors, fill, shop_rig
+from tests.support.portal_rig import MOUNT, TEMPLATE, Visitor, action_routes, errors, fill, shop_rig
 
 from redrive.api import Api
 from redrive.domain.actor import Actor, Role
@@ -147,3 +147,20 @@ def test_pages_say_why_there_is_no_response_to_show(shop, visitor):
     assert "data-body-not-kept" in visitor.get(f"/deliveries/{shop.acme.deliveries(working).items[0].id}").text
     shop.work("10d")
     assert response_column(disabled) == ["Expired"]
+
+
+def test_dismiss_is_refused_if_more_events_have_failed_than_its_page_showed(shop, visitor):
+    shop.configure(**{**TEMPLATE, "policy": {"max_attempts": 1}})
+    endpoint = shop.acme.create(shop.hooks.url("/old"))
+    shop.hooks.answers["/old"] = 500
+    shop.publish()
+    shop.publish()
+    shop.work()
+    shop.acme.update(endpoint, url=shop.hooks.url("/new"))
+    path = f"/endpoints/{endpoint.id}"
+    assert 'name="failed" value="2"' in visitor.get(path).text
+
+    assert visitor.post(f"{path}/dismiss", failed="1").status_code == 409
+    assert shop.acme.get(endpoint).missed.failed == 2
+    visitor.post(f"{path}/dismiss", failed="2")
+    assert shop.acme.get(endpoint).missed.failed == 0

@@ -3,7 +3,7 @@
 from starlette.responses import Response
 
 from redrive.endpoints.records import EndpointDelivery, SendObstacle
-from redrive.errors import InvalidInput
+from redrive.errors import Conflict, InvalidInput
 from redrive.portal import pages, reports
 from redrive.portal.context import CustomerContext
 from redrive.portal.forms import EndpointForm, read_etag, read_overlap, read_since
@@ -52,7 +52,11 @@ def resume(context: CustomerContext) -> Response:
 
 
 def dismiss(context: CustomerContext) -> Response:
-    """Stop reporting an endpoint's failed events as missed."""
+    """Stop reporting an endpoint's failed events as missed, unless there are more than the page showed."""
+    missed = context.endpoints.get(context.endpoint_id, actor=context.actor).missed
+    shown = context.form.get("failed", "")
+    if missed is not None and shown.isdecimal() and len(shown) < 10 and missed.failed > int(shown):
+        raise Conflict("nothing was dismissed, because more events have failed; review them, and try again")
     count = context.endpoints.dismiss(context.endpoint_id, actor=context.actor)
     return _to_endpoint(context, "dismissed", reports.encode({"dismissed": count}))
 
