@@ -338,7 +338,11 @@ def test_disabling_a_destination_holds_its_deliveries_until_it_is_enabled(local_
     assert local_receiver.seen == []
     assert "disabled" in ok("show", "orders").out
     assert "maintenance" in ok("show", "orders").out
-    assert "1 delivery released" in ok("destination", "enable", "orders").out
+    ok("pause", "--handler", "webhook", "--reason", "upgrade")
+    enabled = ok("destination", "enable", "orders")
+    assert "1 delivery released" in enabled.out
+    assert "1 delayed: handler webhook is paused" in enabled.err
+    ok("resume", "--handler", "webhook", "--reason", "upgraded")
     ok("up", "--until-idle")
     assert len(local_receiver.seen) == 1
 

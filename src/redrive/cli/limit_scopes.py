@@ -7,6 +7,7 @@ from typing import Any, Final
 from redrive.cli.session import CliSession
 from redrive.domain.limits import Gate
 from redrive.ledger.records import Record
+lazy from redrive.health.outlook import BacklogOutlook
 lazy from redrive.ledger.limits.pauses import ActivePauses
 lazy from redrive.operations.pause.report import index_pauses
 
@@ -61,3 +62,11 @@ def scopes_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[s
 def scope_json(session: CliSession, view: Record) -> dict[str, Any]:
     """Convert one record like :func:`scopes_json`."""
     return next(scopes_json(session, [view]))
+
+
+def print_outlook(session: CliSession, outlook: BacklogOutlook) -> None:
+    """Print how many of a scope's waiting deliveries can start, and why the others cannot."""
+    session.out.note(outlook.summary)
+    for reason in outlook.reasons:
+        next_step = f"{reason.remedy}: {reason.command}" if reason.command else reason.remedy
+        session.out.note(f"{reason.count} delayed: {reason.summary}; depends on {reason.changed_by}; {next_step}")

@@ -16,7 +16,7 @@ from redrive.cli.destination_setup import (
     warn_of_token,
 )
 from redrive.cli.explain import pause_text
-from redrive.cli.limit_scopes import load_pauses
+from redrive.cli.limit_scopes import load_pauses, print_outlook
 from redrive.cli.operation_options import operation_options
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
@@ -25,11 +25,13 @@ from redrive.cli.values import complete_destination
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import PauseView, format_span
+from redrive.operations.pause.pausing import Pausing
 from redrive.process.dry_run import describe_change
 from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.observation import TransportFailure
@@ -341,6 +343,12 @@ def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> in
             destination.destination_id, tenant=destination.tenant, actor=session.actor, progress=progress, reason=reason
         )
     print_enabled(session, destination, count)
+    if session.out.is_table and session.api_client is not None:
+        session.out.note(f"pauses and limits still apply; to see them, run: redrive why {destination.destination_id}")
+    elif session.out.is_table:
+        pausing = Pausing(session.app().ledger)
+        waiting = pausing.sample(Gate(GateKind.DESTINATION, destination.destination_id))
+        print_outlook(session, pausing.outlook(waiting, actor=session.actor))
     return 0
 
 

@@ -9,7 +9,14 @@ from redrive.cli.command import OptionalReason, UnusedYes, Yes, check_reason, co
 from redrive.cli.commands.replay_output import is_interactive
 from redrive.cli.dry_run import PLACEHOLDER_REASON, run_dry
 from redrive.cli.explain import pause_text
-from redrive.cli.limit_scopes import SCOPE_FLAGS, limit_scope_options, limit_scope_text, print_warnings, scope_json
+from redrive.cli.limit_scopes import (
+    SCOPE_FLAGS,
+    limit_scope_options,
+    limit_scope_text,
+    print_outlook,
+    print_warnings,
+    scope_json,
+)
 from redrive.cli.operation_options import operation_command, operation_options
 from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
@@ -169,10 +176,7 @@ def _print_report(session: CliSession, report: ResumeReport) -> None:
             webhook = session.backend().destinations.get(scope.name)
             destination.print_enabled(session, webhook, report.released)
     if report.outlook is not None and session.out.is_table:
-        session.out.note(report.outlook.summary)
-        for reason in report.outlook.reasons:
-            next_step = f"{reason.remedy}: {reason.command}" if reason.command else reason.remedy
-            session.out.note(f"{reason.count} delayed: {reason.summary}; depends on {reason.changed_by}; {next_step}")
+        print_outlook(session, report.outlook)
 
 
 def _print_release(session: CliSession, view: DeliveryView, *, can_start: bool) -> None:
