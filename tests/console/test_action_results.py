@@ -14,10 +14,11 @@ import pytest
 from playwright.sync_api import Browser
 from tests.support.cli_rig import Receiver, receiver
 from tests.support.console_people import launch_browser, serve_console, signed_in_page
-from tests.support.console_rig import HOUR, ConsoleRig, console_rig
+from tests.support.console_rig import HOUR, INVALID, ConsoleRig, console_rig
 from tests.support.policies import full_policy
 
 from redrive.console.formatting import capitalize_first
+from redrive.console.request_context import templates
 from redrive.domain.actor import Role
 from redrive.domain.limits import Breaker, Gate, GateKind
 from redrive.domain.policy import Jitter
@@ -199,8 +200,51 @@ def test_result_is_shown_only_to_its_user_and_hides_the_reasons_of_shared_pauses
         assert not message_of(client.get(response.url).text)
 
 
+@pytest.mark.slow
+@pytest.mark.promise("tenant-scope")
+@pytest.mark.parametrize("is_head_dead", [False, True])
+def test_result_names_no_delivery_of_an_event_type_that_the_user_cannot_see(tmp_path: Path, is_head_dead: bool) -> None:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        rig.destination("crm")
+        head, own = (
+            rig.app.publish(name, {}, event_id=name, tenant="acme", sequence="lease-1").deliveries[0]
+            for name in ("salary.paid", "lease.paid")
+        )
+        if is_head_dead:
+            rig.work(INVALID)
+        messages = []
+        for client in (rig.browser(), rig.browser("ann", Role.OPERATOR, event_types=["lease.*"])):
+            rig.app.pause(own, reason="check")
+            messages.append(message_of(client.post(f"/deliveries/{own}/release", data={"reason": "checked"}).text))
+        assert [("1 cannot" in message, head in message) for message in messages] == [(True, True), (True, False)]
+
+
+@pytest.mark.slow
+def test_actions_on_deliveries_schedules_and_destinations_report_their_results(tmp_path: Path) -> None:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        crm, ops = rig.destination("crm"), rig.browser()
+        rig.app.schedule("report", cron="0 2 * * *")(lambda context, payload: None)
+        running = rig.publish()[0]
+        assert len(rig.desk.reserve(1, routes=[("webhook", 1)])) == 1
+        waiting, *_ = rig.publish(3)
+        rotation = {"secret": "env:CRM_SECRET", "overlap": "1h"}
+        for path, fields, words in [
+            (f"/deliveries/{waiting}/hold", {}, "on hold"),
+            (f"/deliveries/{waiting}/cancel", {}, "1 cancelled"),
+            (f"/deliveries/{running}/cancel", {}, "1 running will be cancelled unless"),
+            ("/schedules/pause", {"name": "report"}, "Paused schedule report"),
+            ("/schedules/resume", {"name": "report"}, "Resumed schedule report"),
+            ("/schedules/run", {"name": "report"}, "a worker must start"),
+            ("/redrives/halt", {}, "No replay was paused"),
+            (f"/destinations/{crm}/secret", rotation, "stop signing within 1 h"),
+            (f"/destinations/{crm}/remove", {"name": "crm"}, "Waiting deliveries: 2 cancelled"),
+        ]:
+            assert words in message_of(ops.post(path, data={"reason": "checked", **fields}).text), path
+
+
 @pytest.mark.parametrize("text", ["dlv_01 is held", "ann@example.com cannot", "shop.mail failed", "ada cannot"])
 def test_name_at_the_start_of_a_message_keeps_its_case(text: str) -> None:
+    assert templates().from_string("{{ text|sentence }}").render(text=text, actor="ada") == text
     assert capitalize_first(text, "ada") == text
     assert capitalize_first("failed.", "ada") == "Failed."
 

@@ -3,8 +3,11 @@
 Requires the ``redrive[console]`` extra. The CSRF check is :func:`redrive.access.resolver.is_same_origin`.
 """
 
+import base64
+import json
+import zlib
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 from urllib.parse import parse_qsl, quote
 
 from starlette.datastructures import MutableHeaders
@@ -59,6 +62,20 @@ def set_cookie(request: Request, response: Response, name: str, value: str, last
         httponly=True,
         samesite="lax",  # links from other sites open signed in; the origin check protects every POST
     )
+
+
+def pack_cookie(content: object) -> str:
+    """Compress JSON content into the value of a cookie, which carries it across a redirect."""
+    return base64.urlsafe_b64encode(zlib.compress(json.dumps(content).encode())).decode().rstrip("=")
+
+
+def unpack_cookie(request: Request, name: str) -> Any:
+    """Return the content of a packed cookie, or None if it is missing or malformed. The content is not signed."""
+    try:
+        compressed = base64.urlsafe_b64decode(request.cookies.get(name, "") + "==")
+        return json.loads(zlib.decompressobj().decompress(compressed, 6 * MAX_FORM_BYTES))  # JSON escapes take 6 bytes
+    except ValueError, zlib.error:
+        return None
 
 
 async def read_form(request: Request, max_fields: int = 100) -> Mapping[str, str]:

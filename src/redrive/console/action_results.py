@@ -4,18 +4,15 @@ The page's URL names the result, so that it survives a refresh and appears in no
 where a link could forge it.
 """
 
-import base64
-import json
 import secrets
 import textwrap
-import zlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from redrive.access.browser import set_cookie
+from redrive.access.browser import pack_cookie, set_cookie, unpack_cookie
 from redrive.health.outlook import BacklogOutlook
 
 RESULT_PARAM: Final = "done"
@@ -24,7 +21,6 @@ _LIFETIME_S: Final = 300
 _MAX_COOKIE_BYTES: Final = 2_000
 """Leaves room for the other headers in a proxy's 4 KiB buffer."""
 _MAX_LINE_CHARS: Final = 400
-_MAX_JSON_BYTES: Final = 100_000
 
 
 class ActionResult(NamedTuple):
@@ -44,6 +40,12 @@ class ActionResult(NamedTuple):
         ]
         return cls(f"{message} {outlook.summary}", shortfalls)
 
+    @classmethod
+    def of_cancellation(cls, cancelled: int, running: int) -> ActionResult:
+        """Report the cancelled deliveries, and those whose running attempt can still succeed."""
+        shortfalls = [f"{running:,} running will be cancelled unless the attempt succeeds."] if running else []
+        return cls(f"{cancelled:,} cancelled.", shortfalls)
+
 
 def new_result_id() -> str:
     """Return a value for :data:`RESULT_PARAM`."""
@@ -58,20 +60,14 @@ def store_result(
         lines = list(result.shortfalls[:shown])
         if omitted := len(result.shortfalls) - shown:
             lines.append(f"Reasons not shown: {omitted}.")
-        packed = zlib.compress(json.dumps([key, at, _shorten(result.message), lines]).encode())
-        if len(value := base64.urlsafe_b64encode(packed).decode()) <= _MAX_COOKIE_BYTES:
+        if len(value := pack_cookie([key, at, _shorten(result.message), lines])) <= _MAX_COOKIE_BYTES:
             break
     set_cookie(request, response, _COOKIE, value, _LIFETIME_S, origin)
 
 
 def load_result(request: Request, user: str) -> tuple[int, ActionResult] | None:
     """Return the time and result of this user's action that led to the requested page, if the cookie still has it."""
-    try:
-        packed = base64.urlsafe_b64decode(request.cookies.get(_COOKIE, ""))
-        stored = json.loads(zlib.decompressobj().decompress(packed, _MAX_JSON_BYTES))
-    except ValueError, zlib.error:
-        return None
-    match stored:
+    match unpack_cookie(request, _COOKIE):
         case [key, int(at), str(message), list(lines)] if key == [request.query_params.get(RESULT_PARAM), user]:
             return at, ActionResult(message, lines)
     return None

@@ -6,6 +6,9 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
+from jinja2 import pass_context
+from jinja2.runtime import Context
+
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
@@ -222,12 +225,18 @@ def capitalize_first(text: str, name: str | None = None) -> str:
     return text[:1].upper() + text[1:]
 
 
+@pass_context
+def _sentence(context: Context, text: str) -> str:
+    """Capitalize a template's text. A refusal can start with the name of the signed-in user."""
+    return capitalize_first(text, context.get("actor"))
+
+
 FILTERS: Final = {
     "machine": format_iso_time,
     "n": format_number,
     "span": format_duration,
     "quoted": shell_quote,
-    "sentence": capitalize_first,
+    "sentence": _sentence,
     "pair": lambda value: (value, value),
     "without": lambda query, name: {key: value for key, value in query.items() if key != name},
 }

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from redrive.domain.actor import event_types_of, is_unrestricted_actor
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.limits import Breaker, Gate, GateKind, Rate
 from redrive.domain.outcome import Category
@@ -87,10 +88,10 @@ def sample_scope(tx: Tx, now: int, scope: Gate, tenant: str | None = None) -> Ba
     return BacklogSample([group for group in groups if scope in group.scopes], any(group.more for group in groups))
 
 
-def assess(tx: Tx, now: int, sample: BacklogSample, *, is_confined: bool) -> BacklogOutlook:
-    """Apply the current restrictions to a sample. With ``is_confined``, reveal nothing about other tenants."""
+def assess(tx: Tx, now: int, sample: BacklogSample, actor: str) -> BacklogOutlook:
+    """Apply the current restrictions to a sample, and reveal nothing outside the actor's tenants and event types."""
     groups = [group for group in sample.groups if group.condition not in (None, WaitCondition.RUNNING)]
-    assessment = _Assessment(tx, now, groups, is_confined=is_confined)
+    assessment = _Assessment(tx, now, groups, actor)
     ready = sum(assessment.admit(group) for group in groups)
     delayed = sum(group.size for group in groups) - ready
     return BacklogOutlook(Count(ready, sample.more), Count(delayed, sample.more), assessment.reasons(more=sample.more))
@@ -99,10 +100,12 @@ def assess(tx: Tx, now: int, sample: BacklogSample, *, is_confined: bool) -> Bac
 class _Assessment:
     """Shares out the tokens and trial deliveries that are available now, and counts the rest by cause."""
 
-    def __init__(self, tx: Tx, now: int, groups: Sequence[BacklogGroup], *, is_confined: bool) -> None:
-        self._tx, self._now, self._is_confined = tx, now, is_confined
+    def __init__(self, tx: Tx, now: int, groups: Sequence[BacklogGroup], actor: str) -> None:
+        self._tx, self._now, self._is_confined = tx, now, not is_unrestricted_actor(actor)
+        self._sees_all_types = event_types_of(actor) is None
+        """If false, the delivery at the head of a sequence is not named, because it may have another event type."""
         tenants = {group.tenant for group in groups}
-        self._finder = CauseFinder(tx, now, min(tenants) if len(tenants) == 1 else None, is_confined=is_confined)
+        self._finder = CauseFinder(tx, now, min(tenants) if len(tenants) == 1 else None, is_confined=self._is_confined)
         self._causes: dict[BacklogGroup, list[Cause]] = defaultdict(list)
         for group, cause in self._finder.examine(groups) if groups else ():
             # After a pause, every delivery has been due for long without starting, which is no reason to wait.
@@ -159,7 +162,10 @@ class _Assessment:
     def _describe_cause(self, cause: Cause, count: Count) -> WaitReason:
         summary, remedy, command = cause.describe()
         changed_by = _OPERATOR if cause.scope.tenant else "an operator with access to all tenants"
-        if cause.code is BlockerCode.THROTTLED:
+        if cause.code is BlockerCode.SEQUENCE_STOPPED and not self._sees_all_types:
+            changed_by, summary = "an operator with access to all event types", "the sequence is stopped"
+            remedy, command = "ask that operator to continue it", None
+        elif cause.code is BlockerCode.THROTTLED:
             changed_by, summary = "the receiver", f"{summary}; its Retry-After is honoured"
         elif cause.code is BlockerCode.BREAKER_OPEN:
             changed_by = "the receiver, by accepting a trial delivery"
@@ -176,7 +182,8 @@ class _Assessment:
         view, reasons = explain_delivery(
             self._tx, self._now, group.seq, self._finder.names, is_confined=self._is_confined
         )
-        codes = ("retry", "put_off", "not_due") if group.condition == WaitCondition.LATER else ("lock", "sequence")
+        turn_codes = ("lock", "sequence") if self._sees_all_types else ()
+        codes = ("retry", "put_off", "not_due") if group.condition == WaitCondition.LATER else turn_codes
         example = "".join(f"; for example, {reason.text}" for reason in reasons if reason.code in codes)
         command = f"redrive why {group.delivery}"
         if group.condition == WaitCondition.LATER and view.last_category == Category.OWN_FAULT:

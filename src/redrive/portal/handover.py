@@ -4,15 +4,12 @@ A browser cannot go back to a POST's own response, or reload it, without posting
 secret are therefore shown by a GET, which learns of them from a cookie that it deletes. The cookie holds no secret.
 """
 
-import json
-import zlib
-from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
-from redrive.access.browser import MAX_FORM_BYTES, set_cookie
+from redrive.access.browser import pack_cookie, set_cookie, unpack_cookie
 from redrive.portal.context import FormError, PageContext
 
 _COOKIE: Final = "portal_handover"
@@ -30,8 +27,7 @@ class Handover(NamedTuple):
 
 def hand_over(page: PageContext, handover: Handover, origin: str | None) -> Response | None:
     """Redirect to a GET of the posted URL. Return None if the form is too large for a cookie."""
-    content = json.dumps([_recipient(page), handover.form, handover.error])
-    value = urlsafe_b64encode(zlib.compress(content.encode())).decode().rstrip("=")
+    value = pack_cookie([_recipient(page), handover.form, handover.error])
     if len(value) > _MAX_COOKIE_CHARS:
         return None
     response = RedirectResponse(page.current_url(page.account), 303)
@@ -41,15 +37,10 @@ def hand_over(page: PageContext, handover: Handover, origin: str | None) -> Resp
 
 def read_handover(page: PageContext) -> Handover | None:
     """Return the state that was handed over to this URL and account, if any."""
-    if _COOKIE not in page.request.cookies:
-        return None
-    try:
-        compressed = urlsafe_b64decode(page.request.cookies[_COOKIE] + "==")
-        recipient, form, error = json.loads(zlib.decompressobj().decompress(compressed, 6 * MAX_FORM_BYTES))
-        handover = Handover(dict(form), error and FormError(*error))
-    except ValueError, TypeError, zlib.error:
-        return None
-    return handover if recipient == _recipient(page) else None
+    match unpack_cookie(page.request, _COOKIE):
+        case [recipient, dict(form), None | [_, str(), int(), _] as error] if recipient == _recipient(page):
+            return Handover(form, None if error is None else FormError(*error))
+    return None
 
 
 def delete_handover(page: PageContext, response: Response, origin: str | None) -> None:

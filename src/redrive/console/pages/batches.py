@@ -4,6 +4,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.formatting import DISPOSITIONS, Badge, plural
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
@@ -94,7 +95,13 @@ def cancel(visit: UserContext) -> Response:
     batch_id = visit.request.path_params["id"]
     view = visit.app.batches.cancel(batch_id, reason=visit.form.get("reason", ""), actor=visit.actor)
     visit.select_tenant(view.tenant)
-    return visit.redirect(f"/batches/{view.id}")
+    message = f"Cancelled the batch, with {view.cancelled:,} of its {plural(view.total, 'job')} cancelled so far."
+    shortfalls = []
+    if view.running:
+        shortfalls.append(f"{view.running:,} running can still succeed.")
+    if view.waiting:
+        shortfalls.append(f"{view.waiting:,} still waiting. Jobs that were also requested outside this batch will run.")
+    return visit.report(ActionResult(message, shortfalls), f"/batches/{view.id}")
 
 
 def _headline(view: BatchView) -> Headline:

@@ -199,8 +199,7 @@ def cancel(visit: UserContext) -> Response:
     """Cancel the previewed deliveries."""
     preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
     report = visit.app.cancel(reason=reason, seen=preview, **_delivery_arguments(visit))
-    running = [f"{report.running:,} running will be cancelled unless the attempt succeeds."] if report.running else []
-    return _redirect_to_list(visit, "cancelled", f"{report.cancelled:,} cancelled.", running)
+    return _redirect_to_list(visit, "cancelled", *ActionResult.of_cancellation(report.cancelled, report.running))
 
 
 # Dead letters
@@ -287,7 +286,7 @@ def acknowledge(visit: UserContext) -> Response:
         selection, reason=reason, actor=visit.actor, seen=preview, expected=expected
     )
     if expected:
-        return visit.redirect("/expected")
+        return visit.report(ActionResult(f"{count:,} acknowledged, and marked as expected."), "/expected")
     return _redirect_to_list(visit, "dead", f"{count:,} acknowledged.")
 
 

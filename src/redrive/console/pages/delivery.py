@@ -273,7 +273,7 @@ def hold(visit: UserContext) -> Response:
     """Hold the delivery until an operator releases it."""
     view, reason = _form_target(visit)
     visit.app.pause(view.id, reason=reason, actor=visit.actor)
-    return visit.redirect(f"/deliveries/{view.id}")
+    return visit.report(ActionResult("Put the delivery on hold."), f"/deliveries/{view.id}")
 
 
 def release(visit: UserContext) -> Response:
@@ -286,8 +286,8 @@ def release(visit: UserContext) -> Response:
 def cancel(visit: UserContext) -> Response:
     """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
     view, reason = _form_target(visit)
-    visit.app.cancel(view.id, reason=reason, actor=visit.actor)
-    return visit.redirect(f"/deliveries/{view.id}")
+    report = visit.app.cancel(view.id, reason=reason, actor=visit.actor)
+    return visit.report(ActionResult.of_cancellation(report.cancelled, report.running), f"/deliveries/{view.id}")
 
 
 def resolve_dead_letter(visit: UserContext) -> Response:
@@ -302,8 +302,8 @@ def resolve_dead_letter(visit: UserContext) -> Response:
     if effect == "none":
         return visit.redirect("/redrives/new", delivery=view.id, allow_in_doubt=1, reason=reason)
     resolved: Literal["applied"] | None = "applied" if effect == "applied" else None
-    visit.app.cancel(view.id, dead=True, resolved=resolved, reason=reason, actor=visit.actor)
-    return visit.redirect(f"/deliveries/{view.id}")
+    report = visit.app.cancel(view.id, dead=True, resolved=resolved, reason=reason, actor=visit.actor)
+    return visit.report(ActionResult(f"{report.cancelled:,} discarded."), f"/deliveries/{view.id}")
 
 
 def _headline(explanation: Explanation, now: int) -> Headline:

@@ -2,6 +2,7 @@
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.request_context import UserContext
 from redrive.ledger.queries.timeline import result_text
 
@@ -16,4 +17,4 @@ def list_causes(visit: UserContext) -> Response:
 def unmark(visit: UserContext) -> Response:
     """Remove a mark."""
     visit.app.dead_letters.unmark(visit.form.get("id", ""), reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect("/expected")
+    return visit.report(ActionResult("The cause is no longer marked as expected."), "/expected")

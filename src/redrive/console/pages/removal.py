@@ -2,6 +2,7 @@
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.pages.settings import requested_destination
 from redrive.console.request_context import UserContext
 from redrive.errors import InvalidInput
@@ -25,5 +26,8 @@ def remove(visit: UserContext) -> Response:
     destination = requested_destination(visit)
     if not destination.removed and visit.form.get("name", "").strip() != destination.name:
         raise InvalidInput(f"to remove the destination, type {destination.name}", param="name")
-    visit.app.destinations.remove(destination.destination_id, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect(f"/destinations/{destination.destination_id}")
+    reason = visit.form.get("reason", "")
+    impact = visit.app.destinations.remove(destination.destination_id, reason=reason, actor=visit.actor)
+    cancellation = ActionResult.of_cancellation(impact.waiting, impact.running)
+    result = cancellation._replace(message=f"Removed {destination.name}. Waiting deliveries: {cancellation.message}")
+    return visit.report(result, f"/destinations/{destination.destination_id}/remove")

@@ -280,8 +280,7 @@ def headline(visit: UserContext, view: ReplayView, obstacles: Sequence[Obstacle]
             "halt",
             "bad",
             title,
-            f"{capitalize_first(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}"
-            + obstacle_note,
+            f"Reason: {view.decided_why}. No more {noun}s will be sent.{in_progress_note}" + obstacle_note,
         )
     ended_at = view.ended_at or now
     start_text = (

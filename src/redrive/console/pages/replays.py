@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.access.lookup import MAX_LISTED
+from redrive.console.action_results import ActionResult
 from redrive.console.charts import progress_segments
 from redrive.console.formatting import (
     AWAITING_APPROVAL_BADGE,
@@ -53,7 +54,6 @@ def list_replays(visit: UserContext) -> Response:
         "Replays",
         found=replays,
         title_text=", ".join(parts),
-        just_halted=int(text) if (text := visit.param("halted") or "").isdecimal() and len(text) < 10 else None,
         sign=lambda view: status_badge(view, visit.now),
         portions=progress_segments,
         more=replays[-1].id if len(replays) == _PAGE_SIZE else None,
@@ -187,4 +187,7 @@ def limit_checks(visit: UserContext, tenants: Sequence[str], selected: int) -> I
 def halt_all(visit: UserContext) -> Response:
     """Halt every replay that the user is allowed to control."""
     halted = visit.app.releases.halt_all(reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.redirect("/redrives", halted=len(halted))
+    result = ActionResult(f"Paused {plural(len(halted), 'replay')}. Deliveries in progress keep retrying.")
+    if not halted:
+        result = ActionResult("No replay was paused.", ["None of your replays was running."])
+    return visit.report(result, "/redrives")

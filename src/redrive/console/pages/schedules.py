@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.blocker_table import build_rows
 from redrive.console.formatting import DISPOSITIONS, Badge
 from redrive.console.paging import PAGE_SIZE, paginate
@@ -67,7 +68,7 @@ def pause(visit: UserContext) -> Response:
         visit.app.tenant_schedules.pause(name, tenant=owner, reason=reason, actor=visit.actor)
     else:
         visit.app.schedules.pause(name, reason=reason, actor=visit.actor)
-    return visit.redirect(_PATH, **_position(visit))
+    return _report(visit, f"Paused schedule {name}. Jobs that it has already enqueued still run.")
 
 
 def resume(visit: UserContext) -> Response:
@@ -77,17 +78,23 @@ def resume(visit: UserContext) -> Response:
         visit.app.tenant_schedules.resume(name, tenant=owner, reason=reason, actor=visit.actor)
     else:
         visit.app.schedules.resume(name, reason=reason, actor=visit.actor)
-    return visit.redirect(_PATH, **_position(visit))
+    return _report(visit, f"Resumed schedule {name}. Runs that were due during the pause are skipped.")
 
 
 def run(visit: UserContext) -> Response:
     """Run a declared schedule, or the schedule of the tenant ``owner``."""
     name, reason = visit.form.get("name", ""), visit.param("reason")
     if owner := visit.form.get("owner"):
-        visit.app.tenant_schedules.run(name, tenant=owner, reason=reason, actor=visit.actor)
+        occurrence = visit.app.tenant_schedules.run(name, tenant=owner, reason=reason, actor=visit.actor)
     else:
-        visit.app.schedules.run(name, reason=reason, actor=visit.actor)
-    return visit.redirect(_PATH, **_position(visit))
+        occurrence = visit.app.schedules.run(name, reason=reason, actor=visit.actor)
+    if occurrence.decision == "requested":
+        return _report(visit, f"Requested a run of schedule {name}, which a worker must start.")
+    return _report(visit, f"Schedule {name} has enqueued its run.")
+
+
+def _report(visit: UserContext, message: str) -> Response:
+    return visit.report(ActionResult(message), _PATH, **_position(visit))
 
 
 def _position(visit: UserContext) -> dict[str, str]:

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from redrive.console.action_results import ActionResult
 from redrive.console.limit_form import STALE_FORM_HINT, limit_fields, load_own_limit, save_limit
 from redrive.console.request_context import UserContext
 from redrive.domain.limits import Gate, GateKind
@@ -84,7 +85,8 @@ def change(visit: UserContext) -> Response:
     if new_settings == destination.settings:
         raise InvalidInput("no changes to save", hint="edit a setting first")
     _save(visit, destination, new_settings)
-    return visit.redirect(f"/destinations/{destination.destination_id}")
+    result = ActionResult(f"Saved the settings of {destination.name}. Dead letters are not sent again.")
+    return visit.report(result, f"/destinations/{destination.destination_id}")
 
 
 def _save(visit: UserContext, destination: Destination, new_settings: DestinationSettings) -> None:
@@ -134,12 +136,15 @@ def rotate(visit: UserContext) -> Response:
         visit.form.get("reason", ""),
     )
     check_reason(reason)
+    overlap_us = duration_us(visit.form.get("overlap", "24h"), "overlap")
     visit.app.destinations.rotate_secret(
         destination.destination_id,
         secret_ref,
-        overlap_us=duration_us(visit.form.get("overlap", "24h"), "overlap"),
+        overlap_us=overlap_us,
         tenant=destination.tenant,
         actor=visit.actor,
         reason=reason,
     )
-    return visit.redirect(f"/destinations/{destination.destination_id}")
+    expiry = f"within {format_span(overlap_us)}" if overlap_us else "now"
+    result = ActionResult(f"Rotated the secret of {destination.name}. Its previous secrets stop signing {expiry}.")
+    return visit.report(result, f"/destinations/{destination.destination_id}")

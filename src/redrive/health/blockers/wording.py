@@ -317,7 +317,7 @@ def failing(subject: str, cause: str, command: str | None, *, is_imported: bool 
 
 def slowed(handler: str, tenant: str) -> Wording:
     return Wording(
-        f"{handler} jobs{of_tenant(tenant)} keep failing, and are slowed until one succeeds",
+        f"the {handler} jobs{of_tenant(tenant)} keep failing, and are slowed until one succeeds",
         "see why",
         f"redrive failures{tenant_option(tenant)}",
     )
@@ -337,7 +337,8 @@ def unsent(events: UnsentEvents) -> Wording:
 
 def unsent_jobs(jobs: UnsentJobs) -> Wording:
     return Wording(
-        f"{jobs.event_type} events without a destination were not sent, because the type has been used only for jobs",
+        f"the {jobs.event_type} events without a destination were not sent, "
+        "because the type has been used only for jobs",
         "publish them to an internal destination with new event IDs (this is an incident until an hour after the last "
         f"one, and then a warning); only if they are for customers, run {release_command(jobs.event_type)}",
     )

@@ -152,10 +152,7 @@ class Pausing:
 
     def outlook(self, sample: BacklogSample, *, actor: str) -> BacklogOutlook:
         """Report how many of the sampled deliveries can start now, and why the others cannot."""
-        is_confined = not is_unrestricted_actor(actor)
-        return self._ledger.read_sync(
-            lambda tx: assess(tx, ledger_now(tx, self._ledger.estimate()), sample, is_confined=is_confined)
-        )
+        return self._ledger.read_sync(lambda tx: assess(tx, ledger_now(tx, self._ledger.estimate()), sample, actor))
 
     def active_pauses(self, *, tenant: str | None = None, actor: str = "library") -> ActivePauses:
         """Return the active pauses that the actor may see, optionally only those that can concern ``tenant``."""

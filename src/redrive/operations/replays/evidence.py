@@ -134,11 +134,11 @@ def _check_deployment(
         failed_text = ", ".join(sorted(map(str, failed_versions)))
         if running_versions & failed_versions:
             return PreflightResult(
-                "deployed", False, f"{handler} still runs in a version in which it failed: {failed_text}"
+                "deployed", False, f"handler {handler} still runs in a version in which it failed: {failed_text}"
             )
         running_text = ", ".join(sorted(map(str, running_versions)))
         return PreflightResult(
-            "deployed", True, f"{handler} now runs in version {running_text}; it failed in {failed_text}"
+            "deployed", True, f"handler {handler} now runs in version {running_text}; it failed in {failed_text}"
         )
     started = max((worker.started_at for worker in handler_workers), default=0)
     if started <= since:

@@ -259,7 +259,7 @@ class Plans:
             if digest is not None and not view.digest.startswith(digest.lower()):
                 raise Conflict("the digest does not match this plan", param="digest", hint="review the plan again")
             if view.approver is not None:
-                raise Conflict(f"{view.approver} has already approved this plan", param="id")
+                raise Conflict(f"this plan was already approved by {view.approver}", param="id")
             tx.run(sql("replay_approve"), (view.number, str(actor), now, reason, view.digest))
             approved_terms = audit_facts(
                 digest=view.digest,
