@@ -6,7 +6,7 @@ The headers of a consumed broker message are stored here too, so that they take 
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.payload import canonical_json
 from redrive.domain.pools import DEFAULT_POOL, check_pool
@@ -21,12 +21,6 @@ _MAIN: Final = "__main__."
 
 RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
 """Exception classes, or their names as a traceback prints them."""
-
-
-class NamedTask(Protocol):
-    """A function that is registered with ``@app.task``."""
-
-    name: str
 
 
 class UnsetPriority(int):

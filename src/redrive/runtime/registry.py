@@ -10,8 +10,9 @@ from functools import partial
 from typing import Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
+from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.job_options import NamedTask, RetryOn, callback_name, check_priority, check_retry_on
+from redrive.domain.job_options import RetryOn, callback_name, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.pools import check_pool
 from redrive.domain.schedule import Schedule

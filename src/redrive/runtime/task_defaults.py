@@ -5,7 +5,8 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, Final, TypedDict, cast
 
-from redrive.domain.job_options import NamedTask, RetryOn, callback_name, check_priority, check_retry_on
+from redrive.domain.filters import NamedTask
+from redrive.domain.job_options import RetryOn, callback_name, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import check_pool
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown

@@ -19,9 +19,10 @@ from typing import Any, Final, Protocol, TypedDict
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
 from redrive.domain.failure import Failure
+from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import NamedTask, RetryOn, options_of
+from redrive.domain.job_options import RetryOn, options_of
 from redrive.domain.outcome import (
     DELIVERED,
     OWN_FAULT,

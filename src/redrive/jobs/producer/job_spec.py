@@ -12,9 +12,10 @@ from redrive.domain import identity, keyless
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
+from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import QUEUE_PREFIX, SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, NamedTask, RetryOn, UnsetPriority, check_options
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode

@@ -6,8 +6,9 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.filters import NamedTask
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, NamedTask, RetryOn
+from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
