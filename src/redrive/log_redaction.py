@@ -2,9 +2,14 @@
 
 import logging
 import traceback
+from collections.abc import Callable
+from types import FunctionType, TracebackType
 from typing import Any, Final, cast
 
 from redrive.domain.redaction import redact_credentials, redact_tokens
+from redrive.domain.sensitive import OMITTED_MESSAGE
+from redrive.errors import RedriveError
+from redrive.process.running_job import IS_SENSITIVE
 
 _AREAS: Final = (
     "alerts api batches bridge celery cleanup cleanup.erasures cli console dead django endpoints erasure hooks jobs "
@@ -44,10 +49,38 @@ def redact_record(record: logging.LogRecord) -> bool:
         record.msg = _redact_value(record.msg)
     elif isinstance(record.args, tuple):
         record.args = tuple(map(_redact_value, record.args))
-    if record.exc_info and (exc := record.exc_info[1]) is not None and _has_credentials(exc):
-        copy = _redacted_copy(exc)
-        record.exc_info = type(copy), copy, record.exc_info[2]
+    if record.exc_info and (exc := record.exc_info[1]) is not None:
+        if IS_SENSITIVE.get():
+            copy = reportable(exc)
+            record.exc_info = type(copy), copy, copy.__traceback__
+        elif _has_credentials(exc):
+            copy = _redacted_copy(exc)
+            record.exc_info = type(copy), copy, record.exc_info[2]
     return True
+
+
+def reportable(exc: BaseException) -> BaseException:
+    """Return the exception or, in a sensitive attempt, a copy with only the classes and frames of its chain."""
+    if not IS_SENSITIVE.get():
+        return exc
+    return _redacted_copy(exc, redact=lambda _: OMITTED_MESSAGE, frames=_without_variables)
+
+
+def _without_variables(entry: TracebackType | None) -> TracebackType | None:
+    """Copy a traceback with empty frames, because error trackers and Django's error mails read local variables."""
+    copy = None
+    for frame, line in reversed(list(traceback.walk_tb(entry))):
+        source = frame.f_code
+        code = _unstarted.__code__.replace(
+            co_filename=source.co_filename, co_name=source.co_name, co_qualname=source.co_qualname
+        )
+        names = {name: frame.f_globals.get(name) for name in ("__name__", "__package__")}
+        copy = TracebackType(copy, FunctionType(code, names)().gi_frame, -1, line or 0)
+    return copy
+
+
+def _unstarted() -> Any:
+    yield  # until a generator starts, its frame has no variables and no caller
 
 
 def redact_traceback(text: str) -> str:
@@ -57,7 +90,7 @@ def redact_traceback(text: str) -> str:
 
 def format_traceback(exc: BaseException) -> str:
     """Return an exception's redacted traceback."""
-    return redact_traceback("".join(traceback.format_exception(exc)))
+    return redact_traceback("".join(traceback.format_exception(reportable(exc))))
 
 
 def _redact_request(record: logging.LogRecord) -> bool:
@@ -76,6 +109,8 @@ def _redact_request(record: logging.LogRecord) -> bool:
 
 def _redact_value(value: object) -> object:
     if isinstance(value, BaseException):
+        if IS_SENSITIVE.get() and not isinstance(value, RedriveError):
+            return reportable(value)
         return _redacted_copy(value) if _has_credentials(value) else value
     text = _text_of(value)
     return value if (redacted := redact_credentials(text)) == text else redacted
@@ -111,7 +146,12 @@ def _has_credentials(exc: BaseException) -> bool:
     return False
 
 
-def _redacted_copy(exc: BaseException, seen: set[int] | None = None) -> RedactedError:
+def _redacted_copy(
+    exc: BaseException,
+    seen: set[int] | None = None,
+    redact: Callable[[str], str] = redact_credentials,
+    frames: Callable[[TracebackType | None], TracebackType | None] = lambda entry: entry,
+) -> RedactedError:
     """Copy an exception and its chain with redacted messages. The original is still in use, so it must not change."""
     seen = set() if seen is None else seen
     seen.add(id(exc))
@@ -119,16 +159,16 @@ def _redacted_copy(exc: BaseException, seen: set[int] | None = None) -> Redacted
     def copy_of(other: BaseException | None) -> RedactedError | None:
         if other is None or id(other) in seen or len(seen) > _MAX_COPIES:
             return None
-        return _redacted_copy(other, seen)
+        return _redacted_copy(other, seen, redact, frames)
 
     kind, members = type(exc), list(filter(None, map(copy_of, _members(exc))))
     names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
     if members and isinstance(exc, BaseExceptionGroup):
-        created = type(kind.__name__, (ExceptionGroup, RedactedError), names)(redact_credentials(exc.message), members)
+        created = type(kind.__name__, (ExceptionGroup, RedactedError), names)(redact(exc.message), members)
     else:
-        created = type(kind.__name__, (RedactedError,), names)(redact_credentials(_text_of(exc)))
+        created = type(kind.__name__, (RedactedError,), names)(redact(_text_of(exc)))
     copy = cast("RedactedError", created)
-    copy.original = exc
+    copy.original = exc.original if isinstance(exc, RedactedError) else exc
     setattr(copy, "__context__" if exc.__cause__ is None else "__cause__", copy_of(_previous(exc)))
-    copy.__traceback__ = exc.__traceback__
+    copy.__traceback__ = frames(exc.__traceback__)
     return copy

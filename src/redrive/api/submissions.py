@@ -99,6 +99,9 @@ class NewEvent(_Body):
         None,
         description="Up to 10 names, such as a project's ID. A destination with `channels` needs one of them to match.",
     )
+    sensitive: bool = Field(
+        False, description="Encrypt the payload with the server's `secret_keys`, and erase it after it is delivered."
+    )
 
 
 class NewEvents(_Body):

@@ -313,6 +313,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
         "event_id": _encode_key(event.event_id),
         "content_type": event.content_type,
         "destination": event.destination,
+        "sensitive": event.sensitive or None,
         "delay": None if event.delay is None else f"{duration_us(event.delay, 'delay')}us",
         "at": _encode_time(event.at),
         "version": None if event.version is None else check_event_version(event.version),

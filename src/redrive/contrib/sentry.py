@@ -9,7 +9,9 @@ from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.utils import current_stacktrace
 
 from redrive.domain.redaction import redact_credentials
+from redrive.domain.sensitive import OMITTED_MESSAGE
 from redrive.domain.signals import Signal
+from redrive.process.running_job import IS_SENSITIVE
 from redrive.worker.context import HANDLER, Context
 lazy from redrive.ledger.records import DeadLetterView
 lazy from redrive.runtime.internals import AppInternals
@@ -37,7 +39,7 @@ def instrument(app: Redrive, *, report_retries: bool = True, send_payloads: bool
     Args:
         app: The application.
         report_retries: Report the exception of every attempt. If false, report only that of a job's last attempt.
-        send_payloads: Include the job's payload and local variables in events. Off by default.
+        send_payloads: Include the job's payload and local variables in events, unless it is sensitive. Off by default.
     """
     app.hooks.around_job(_JobReporter(app, report_retries, send_payloads).around_job)
     app.hooks.on_dead_letter(_report_dead_letter)
@@ -54,7 +56,8 @@ class _JobReporter:
         with sentry_sdk.isolation_scope() as scope:
             _tag_scope(scope, context.handler, context.tenant, context.delivery_id)
             details = {name: getattr(context, name) for name in _ATTEMPT_FIELDS}
-            scope.set_context("redrive", {**details, "payload": payload} if self.send_payloads else details)
+            sends_payload = self.send_payloads and not IS_SENSITIVE.get()
+            scope.set_context("redrive", {**details, "payload": payload} if sends_payload else details)
             try:
                 yield
             except (Exception, SystemExit) as exc:
@@ -93,7 +96,7 @@ def _drop_repeated_report(event: Any, hint: Any) -> Any:
 
 def _remove_local_variables(event: Any, hint: object) -> Any:
     """Remove local variables, which hold payloads, from the events of jobs and of redrive's loggers."""
-    is_ours = HANDLER.get() or str(event.get("logger")).partition(".")[0] == "redrive"
+    is_ours = HANDLER.get() or IS_SENSITIVE.get() or str(event.get("logger")).partition(".")[0] == "redrive"
     if is_ours and "payload" not in event.get("contexts", {}).get("redrive", {}):
         if sentry_sdk.get_client().options["attach_stacktrace"] and not event.keys() & {"exception", "threads", "type"}:
             # Otherwise the SDK would attach the stack, with its variables, after all processors have run.
@@ -106,10 +109,11 @@ def _remove_local_variables(event: Any, hint: object) -> Any:
 
 
 def _redact_messages(event: Any, hint: object) -> Any:
-    """Remove credentials from the exception messages in a job's event."""
-    if HANDLER.get():
+    """Remove credentials from the exception messages in a job's event, or the messages if it is sensitive."""
+    if HANDLER.get() or IS_SENSITIVE.get():
         for exception in event.get("exception", {}).get("values", ()):
-            exception["value"] = redact_credentials(exception.get("value") or "")
+            message = OMITTED_MESSAGE if IS_SENSITIVE.get() else exception.get("value")
+            exception["value"] = redact_credentials(message or "")
     return event
 
 

@@ -7,6 +7,7 @@ ENCRYPTED_PREFIX: Final = "encrypted:"
 """Starts an encrypted result or checkpoint. No JSON text starts this way."""
 ENCRYPTED_RESULT: Final = "the job is sensitive, so only code with its key in secret_keys can read the result"
 ERASED_RESULT: Final = "the job is sensitive, so its result was erased"
+OMITTED_MESSAGE: Final = "(message omitted, because the job is sensitive)"
 _TYPE_PREFIX: Final = f"{ENCRYPTED_TYPE}; type="
 
 

@@ -17,6 +17,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.instants import is_age
 from redrive.domain.limits import Rate
 from redrive.domain.options import integer_in, one_of
+from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
 from redrive.endpoints.base import TenantService
@@ -193,6 +194,8 @@ class EndpointDeliveries(TenantService):
             is_stopped = view.disposition == Disposition.CANCELLED.label or view.hold == hold_word(HoldReason.OPERATOR)
             for content_type, body, was_attempted in tx.rows(sql("endpoint_payload"), (seq,)):
                 if was_attempted or not (is_stopped or find_held(tx, [seq])):
+                    if is_encrypted(content_type):
+                        return view.id, EventPayload(original_type(content_type), "", True) if body else None
                     return view.id, EventPayload(content_type, bytes(body).decode("utf-8", "replace"))
             return view.id, None
 

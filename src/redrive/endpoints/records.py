@@ -251,6 +251,8 @@ class EventPayload(Record):
     content_type: str
     body: str = field(repr=False)
     """The body as text. Bytes that are not valid UTF-8 are replaced."""
+    is_encrypted: bool = False
+    """Whether the event is sensitive, so that `body` is empty."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,11 @@
 
 import json
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, cast
 
+from redrive.domain.delivery import EventToInsert
 from redrive.domain.identity import is_id
 from redrive.errors import LedgerVersion, NotFound
 from redrive.jobs.tasks.lazy_imports import import_lazy_modules
@@ -118,12 +119,12 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
                 self._rejections.count_error(partial(self._internals.destinations.get, destination, tenant=tenant))
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
-        """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
-        request = self._with_catalog(super()._event_request(events, connection))
+        return self._with_catalog(super()._event_request(events, connection))
+
+    def _check_schemas(self, events: Sequence[EventToInsert]) -> None:
         if self.check_schemas:
             catalog = self._schema_catalog = self._schema_catalog or DestinationCache(self.ledger, self.address_policy)
-            self._rejections.count_error(lambda: catalog.schemas().refuse_invalid(request.events))
-        return request
+            self._rejections.count_error(lambda: catalog.schemas().refuse_invalid(events))
 
     @property
     def address_policy(self) -> AddressPolicy:

@@ -253,6 +253,7 @@ class WebhookHandler:
         outcome = self._classify(lease, destination, observation, credentials, times_out_at)
         if (
             destination.settings.excerpt
+            and not lease.is_sensitive  # a response may quote the request
             and isinstance(observation, Response)
             and outcome.kind is not OutcomeKind.DELIVERED
             and outcome.status is not None  # a reported outcome has none, and its body includes the error's message
@@ -306,7 +307,7 @@ class WebhookHandler:
         cause = outcome.error + (f" at {outcome.location}" if outcome.location else "")
         details = to_text("dlv", lease.delivery_id), lease.handler, cause
         extra = {IS_SUPERSEDED: is_http_job(lease.handler)}
-        if self._store_error_message and outcome.message:
+        if self._store_error_message and outcome.message and not lease.is_sensitive:
             _log.warning("%s: handler %s raised %s: %s", *details, _ReportedError(outcome.message), extra=extra)
             return replace(outcome, exception_text=ExceptionText(outcome.message))
         _log.warning("%s: handler %s raised %s", *details, extra=extra)

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import event_id, from_text, to_text
 from redrive.domain.internal import NO_OWNER, OWN_EVENT_PREFIX
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.units import MINUTE
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
@@ -92,7 +93,7 @@ def announce_deaths(ledger: Ledger, publish: Callable[..., object], stop: thread
 
 
 def add_job_details(lease: Lease, body: bytes, tx: Tx) -> bytes:
-    """Return an event's body with the dead job's error ``message``, and its payload as ``data`` if that is JSON."""
+    """Return an event's body with the dead job's error ``message``, and its payload as ``data`` if it is plain JSON."""
     try:
         death = json.loads(body)
         delivery_id = from_text("dlv", death["id"])
@@ -100,7 +101,7 @@ def add_job_details(lease: Lease, body: bytes, tx: Tx) -> bytes:
         return body  # an application has published this type itself
     rows = tx.rows(sql("job_deaths_details"), (delivery_id, lease.tenant, lease.destination))
     content_type, payload, message = rows[0] if rows else ("", None, None)
-    data = bytes(payload) if payload and is_json_type(content_type) else b"null"
+    data = bytes(payload) if payload and not is_encrypted(content_type) and is_json_type(content_type) else b"null"
     return b'%b,"message":%b,"data":%b}' % (body.rstrip().removesuffix(b"}"), json.dumps(message).encode(), data)
 
 

@@ -17,6 +17,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
+from redrive.domain.sensitive import ENCRYPTED_TYPE
 from redrive.domain.text_values import DumpObject, with_text_values
 from redrive.domain.values import (
     check_event_type,
@@ -59,6 +60,8 @@ class Event:
         version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
         channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
             the event only if it has one of them.
+        sensitive: Encrypt the payload with ``secret_keys``, and erase it once all of its deliveries have succeeded or
+            been cancelled.
     """
 
     event_type: str
@@ -75,8 +78,11 @@ class Event:
     at: datetime | None = field(default=None, kw_only=True)
     version: int | None = field(default=None, kw_only=True)
     channels: Sequence[str] = field(default=(), kw_only=True)
+    sensitive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
+        if type(self.sensitive) is not bool:
+            raise InvalidInput("sensitive must be True or False", param="sensitive")
         if type(self.tenant) is not str:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
@@ -182,6 +188,8 @@ def is_json_type(text: object) -> bool:
     ):
         raise InvalidInput("the content type must be a media type such as application/json", param="content_type")
     media_type = text.partition(";")[0].strip().lower()
+    if media_type == ENCRYPTED_TYPE:
+        raise InvalidInput("this content type is reserved", param="content_type", hint="set sensitive instead")
     return media_type == _JSON[0] or media_type.endswith(_JSON[1])
 
 

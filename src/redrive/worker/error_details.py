@@ -13,7 +13,9 @@ from types import CodeType
 from typing import Any, Final
 
 from redrive.domain.redaction import redact
+from redrive.domain.sensitive import OMITTED_MESSAGE
 from redrive.domain.signals import Permanent
+from redrive.process.running_job import IS_SENSITIVE
 
 MAX_MESSAGE: Final = 500
 MAX_LOCATION: Final = 200
@@ -120,6 +122,8 @@ def without_code(error: str) -> str:
 
 def message_of(exc: BaseException) -> str | None:
     """Return the redacted start of an exception's message, or None if it has none."""
+    if IS_SENSITIVE.get():
+        return OMITTED_MESSAGE
     if isinstance(exc, BaseExceptionGroup):
         return message_of(exc.exceptions[0])
     try:

@@ -39,11 +39,13 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
+from redrive.domain.sensitive import OMITTED_MESSAGE
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
+from redrive.log_redaction import reportable
 from redrive.process.argument_types import read_signature
 from redrive.process.ownership import WorkOwner
-from redrive.process.running_job import RUNNING_JOB
+from redrive.process.running_job import IS_SENSITIVE, RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
@@ -272,6 +274,8 @@ class JobHandler:
         if lease.fence > 1 and self._control is not None and lease.handler in self._control.checkpoints.handlers:
             context._saved = await self._control.checkpoints.load_async(lease)  # so that `saved` does not block
         HANDLER.set(self.name)
+        if lease.is_sensitive or self.is_sensitive:
+            IS_SENSITIVE.set(True)
         RUNNING_JOB.set(weakref.ref(context))
         try:
             with WorkOwner(customer_tenant(lease.tenant)), scopes.task_scope(guard):
@@ -487,8 +491,9 @@ class JobHandler:
                 text = self._log_exception(context, "raised an exception that retry_on does not list", exc)
                 text = text and text._replace(message=f"{text.message} (not listed in retry_on)".lstrip())
         elif isinstance(exc, Permanent) and exc.reason:
-            text = ExceptionText(exc.reason) if self.has_text_log() else None
-            self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}", is_superseded=text is not None)
+            reason = OMITTED_MESSAGE if IS_SENSITIVE.get() else exc.reason
+            text = ExceptionText(reason) if self.has_text_log() else None
+            self._log_failure(logging.WARNING, context, f"gave up: {reason}", is_superseded=text is not None)
         is_interrupted = self.is_interrupted(context, exc)
         outcome = self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
         return self._passing_on(context, exc, outcome if text is None else replace(outcome, exception_text=text))
@@ -498,7 +503,7 @@ class JobHandler:
         if self.on_final_error is None or outcome.kind in SUCCESS or outcome.flags & Flag.TOLD_TO_WAIT:
             return outcome
         if outcome.kind is OutcomeKind.PERMANENT or context.attempt >= context.max_attempts:
-            self.on_final_error(context.delivery_id, exc)
+            self.on_final_error(context.delivery_id, reportable(exc))
         return outcome
 
     def is_interrupted(self, context: Context, exc: BaseException) -> bool:

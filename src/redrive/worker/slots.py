@@ -28,6 +28,7 @@ from redrive.domain.ports import Handler, WorkLedger
 from redrive.domain.sensitive import is_encrypted
 from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
+from redrive.process.running_job import IS_SENSITIVE
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import scopes
 from redrive.worker.blocks import Account, BlockedDestinations
@@ -325,6 +326,7 @@ class Slots:
                 if options_of(lease.options).failure is None:
                     return UNDECODABLE
                 lease = SensitiveLease._make(lease)  # a failure callback runs without its job's corrupt arguments
+            IS_SENSITIVE.set(True)
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
         handler = self._handlers[executor_of(lease.handler)]

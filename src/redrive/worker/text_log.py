@@ -14,7 +14,7 @@ from redrive.domain.outcome import ExceptionText
 from redrive.domain.redaction import redact_credentials
 from redrive.domain.text import escape_controls, indent_escaped
 from redrive.hints import current_hints
-from redrive.log_redaction import redact_traceback
+from redrive.log_redaction import redact_traceback, reportable
 from redrive.logs import EXCEPTION_TEXT, FAILURE_LOGGER, IS_SUPERSEDED, may_suggest_commands
 from redrive.worker.stack_capture import capture, is_framework_frame
 
@@ -45,6 +45,7 @@ def has_text_log() -> bool:
 
 def describe_exception(exc: BaseException) -> ExceptionText:
     """Format an exception. Its traceback starts at the application's code, if it has reached any."""
+    raised, exc = exc, reportable(exc)
     entry = exc.__traceback__
     while entry is not None and is_framework_frame(entry.tb_frame):
         entry = entry.tb_next
@@ -60,7 +61,7 @@ def describe_exception(exc: BaseException) -> ExceptionText:
         text = "".join(traceback.format_exception(type(exc), exc, entry or exc.__traceback__)).rstrip("\n")
     except Exception:  # nor must a broken __getattr__
         return ExceptionText(message)
-    return ExceptionText(message, text, capture(exc, "")[1] or text)
+    return ExceptionText(message, text, capture(raised, "")[1] or text)
 
 
 class _TextLogFilter(logging.Filter):

@@ -17,6 +17,7 @@ from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
+from redrive.domain.sensitive import original_type
 from redrive.errors import ConfigError, InvalidInput, NotFound
 from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
@@ -239,7 +240,7 @@ def correct(
     if is_message:
         body = read_payload(payload, MAX_CORRECTED_BODY, hint=None)
     else:
-        body = read_event(payload, app.max_payload_bytes, dead_delivery.content_type)
+        body = read_event(payload, app.max_payload_bytes, original_type(dead_delivery.content_type))
         body = body if dead_delivery.event_type else parse_json_bytes(body, unique_keys=True)
 
     def submit() -> str:

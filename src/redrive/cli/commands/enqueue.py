@@ -374,6 +374,9 @@ def publish(
         list[str] | None,
         typer.Option("--channel", help="Channel of the event, such as a project's ID; repeatable", metavar="NAME"),
     ] = None,
+    sensitive: Annotated[
+        bool, typer.Option("--sensitive", help="Encrypt the payload, and erase it after it is delivered")
+    ] = False,
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -410,6 +413,7 @@ def publish(
             at=None if at is None else read_instant(at, "at"),
             version=version,
             channels=channels or (),
+            sensitive=sensitive,
             sequence=sequence,
             on_dead=cast("OnDead | None", on_dead),
         )

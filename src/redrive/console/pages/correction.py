@@ -9,6 +9,7 @@ from redrive.console.request_context import UserContext
 from redrive.domain.message import CONTENT_TYPE, decode
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
+from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import DeliveryView
 from redrive.operations.replays.preview import Selection
@@ -43,6 +44,8 @@ def show(visit: UserContext) -> Response:
         "Correct the payload",
         view=view,
         is_message=_is_message(view),
+        is_encrypted=is_encrypted(view.content_type),
+        content_type=original_type(view.content_type),
         checkpoint_warning=_checkpoint_warning(visit, view) if view.event_type is None else None,
     )
 

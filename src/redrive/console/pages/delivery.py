@@ -31,6 +31,7 @@ from redrive.domain.ordering import sequence_receiver
 from redrive.domain.outcome import Category
 from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
 from redrive.health.explanation import Explanation, describe, describe_failure, load, request_count
@@ -120,6 +121,7 @@ def show(visit: UserContext) -> Response:
         may=replay_safety(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),
+        is_encrypted=is_encrypted(view.content_type),
         erasure=next((entry for entry in entries if entry.kind == "payload_erased"), None),
         has_result=operations.has_result(view.id),
         progress=operations.progress(view.id),

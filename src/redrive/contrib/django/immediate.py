@@ -33,7 +33,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
 from redrive.process.ownership import WorkOwner, adopt_task, marking_subprocesses, track_threads_and_processes
-from redrive.process.running_job import RUNNING_JOB
+from redrive.process.running_job import IS_SENSITIVE, RUNNING_JOB
 from redrive.worker import scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, Context
@@ -88,6 +88,7 @@ class ImmediateJobs:
         track_threads_and_processes()
         scopes.copy_decimal_context()
         HANDLER.set(handler.name)
+        IS_SENSITIVE.set(lease.is_sensitive)
         RUNNING_JOB.set(weakref.ref(context))
         try:
             payload = handler.decoders.decode(

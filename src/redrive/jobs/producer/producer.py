@@ -14,11 +14,11 @@ from operator import attrgetter
 from typing import Any, Final, Protocol, Self, Unpack, cast
 
 from redrive import tracing
-from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
+from redrive.domain.delivery import EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.domain.identity import from_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.policy import ResolvedPolicy
-from redrive.domain.sensitive import is_encrypted
+from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.jobs.producer.hooks import Hooks
@@ -551,7 +551,12 @@ class Producer(SubmitMixin):
                 event, self.max_payload_bytes, dump_object=self._dump_object, has_legacy_ids=self._may_have_legacy_ids()
             )
 
+        events = list(events)
         prepared = self._rejections.count_error(lambda: [prepare(event) for event in events])
+        self._check_schemas(prepared)
+        for index, event in enumerate(events):
+            if event.sensitive:
+                prepared[index] = self._rejections.count_error(partial(self._cipher.encrypt_item, prepared[index]))
         return PublishRequest(
             self._path_of(connection),
             self._producer_name,
@@ -560,6 +565,9 @@ class Producer(SubmitMixin):
             is_ordered=any(map(_ORDERING, prepared)),
             is_unresolved=any(event.destination is not None for event in prepared),
         )
+
+    def _check_schemas(self, events: Sequence[EventToInsert]) -> None:
+        """Reject payloads that do not match their event's schema, in an application that checks schemas."""
 
     def _dump_object(self, value: object) -> object:
         """Return the JSON form of an object in an event's payload, in an application that has tasks."""
@@ -577,8 +585,9 @@ class Producer(SubmitMixin):
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
         event = load_publishing().Event(
-            view.event_type, payload, key, view.tenant, view.scope, view.content_type, version=view.event_version
+            view.event_type, payload, key, view.tenant, view.scope, original_type(view.content_type)
         )
+        event = replace(event, version=view.event_version, sensitive=is_encrypted(view.content_type))
         request = self._event_request([event], None)
         targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]
         return replace(request, path=ENGINES_PATH, events=targeted_events)

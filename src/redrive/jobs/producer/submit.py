@@ -161,6 +161,7 @@ class SubmitMixin(ReportsWrongTypes):
         at: datetime | None = None,
         version: int | None = None,
         channels: Sequence[str] = (),
+        sensitive: bool = False,
     ) -> Publication:
         """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
@@ -192,6 +193,8 @@ class SubmitMixin(ReportsWrongTypes):
             version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
             channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
                 the event only if it has one of them.
+            sensitive: Encrypt the payload with ``secret_keys``, and erase it once all of its deliveries have succeeded
+                or been cancelled.
 
         Returns:
             The event ID, the delivery IDs, and whether this call created the event.
@@ -218,5 +221,6 @@ class SubmitMixin(ReportsWrongTypes):
             at=at,
             version=version,
             channels=channels,
+            sensitive=sensitive,
         )
         return self.publish_many([event], connection=connection)[0]

@@ -11,6 +11,7 @@ from typing import Final
 from redrive.domain.identity import to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.search_text import SearchText, payload_matches
+from redrive.domain.sensitive import is_encrypted
 from redrive.ledger.queries.builder import ScannedDelivery, scan_ranges
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.search import parse_delivery_cursor, search_deliveries
@@ -80,14 +81,14 @@ def _matches(
 
 
 def _read_payloads(tx: Tx, seqs: Sequence[int]) -> Iterator[tuple[str, bytes]]:
-    """Yield each delivery's content type and payload, which is empty if erased. Large payloads are read on demand."""
+    """Yield each delivery's content type and payload, empty if erased or encrypted. Large ones are read on demand."""
     unread_sizes: dict[int, int] = {}
     payloads: dict[int, tuple[str, bytes]] = {}
 
     def read(batch: Sequence[int], max_bytes: int) -> None:
         params = (int_array(tx, batch), max_bytes, _MAX_PAYLOAD_BYTES)
         for seq, content_type, size, body in tx.rows(sql("searched_payloads"), params):
-            payloads[seq] = content_type, bytes(body or b"")
+            payloads[seq] = content_type, b"" if is_encrypted(content_type) else bytes(body or b"")
             if max_bytes < (searched_size := min(size or 0, _MAX_PAYLOAD_BYTES)):
                 unread_sizes[seq] = searched_size
 

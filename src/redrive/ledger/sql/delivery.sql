@@ -47,14 +47,14 @@ SELECT d.content_type, coalesce(d.payload, e.payload) FROM delivery d LEFT JOIN 
 WHERE d.seq = ?1
 
 -- name: payload_prefixes (postgres)
--- The start of each job's JSON payload. $1 seqs $2 bytes
-SELECT d.delivery_id, d.prefix FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT d.delivery_id, substr(d.payload, 1, $2::integer) AS prefix FROM {schema}.delivery d
-                    WHERE d.seq = j.seq AND d.event_seq IS NULL AND d.content_type = 'application/json' OFFSET 0) AS d
+-- The start of each job's JSON or encrypted payload. $1 seqs $2 bytes
+SELECT d.delivery_id, d.content_type, d.prefix FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT d.delivery_id, d.content_type, substr(d.payload, 1, $2::integer) AS prefix FROM {schema}.delivery d
+                    WHERE d.seq = j.seq AND d.event_seq IS NULL AND d.content_type LIKE '%application/json' OFFSET 0) AS d
 
 -- name: payload_prefixes (sqlite)
-SELECT d.delivery_id, substr(d.payload, 1, ?2) FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
-WHERE d.event_seq IS NULL AND d.content_type = 'application/json'
+SELECT d.delivery_id, d.content_type, substr(d.payload, 1, ?2) FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+WHERE d.event_seq IS NULL AND d.content_type LIKE '%application/json'
 
 -- name: searched_payloads (postgres)
 -- The content type, size and start of each delivery's payload. A start that exceeds $2 is null, and is not read.

@@ -9,6 +9,7 @@ from redrive.access import lookup
 from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.message import CONTENT_TYPE, QueueMessage, encode
+from redrive.domain.sensitive import is_encrypted
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, Record
 from redrive.ledger.statements import sql
@@ -25,7 +26,7 @@ class ExportPage(Record):
     """A page of exported dead letters."""
 
     items: tuple[dict[str, Any], ...]
-    """Each dead letter's fields, with its `content_type` and `payload`."""
+    """Each dead letter's fields, with its `content_type` and `payload`, which is null if encrypted or erased."""
     next: str | None
     """Cursor of the next page, or None on the last page."""
 
@@ -44,7 +45,8 @@ def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) 
         for content_type, payload in tx.rows(sql("payload"), (seq,)):  # none if retention has just deleted it
             size += len(payload or b"")
             is_erased = not payload and bool(tx.rows(sql("payload_erased_at"), (seq,)))
-            document = None if is_erased else _payload_document(dead_letter, content_type, bytes(payload or b""))
+            is_readable = not (is_erased or is_encrypted(content_type))
+            document = _payload_document(dead_letter, content_type, bytes(payload or b"")) if is_readable else None
             fields = {name: value for name, value in dead_letter.as_dict().items() if name != "number"}
             items.append({**fields, "content_type": content_type, "payload": document})
     return ExportPage(tuple(items), issue_cursor(tx, next_position))

@@ -7,6 +7,7 @@ from typing import Final
 from redrive.access import lookup
 from redrive.domain.argument_summary import PREFIX_BYTES, summarize_arguments
 from redrive.domain.identity import to_text
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
@@ -27,8 +28,8 @@ def read_arguments(ledger: Ledger, delivery_ids: Sequence[str], actor: str | Non
 
     summaries = {
         to_text("dlv", bytes(raw_id)): summary
-        for raw_id, prefix in ledger.read_sync(query)
-        if prefix and (summary := summarize_arguments(bytes(prefix)))
+        for raw_id, content_type, prefix in ledger.read_sync(query)
+        if (summary := _summarize(content_type, prefix))
     }
     if summaries and actor is not None:
         viewed = json.dumps({"jobs": len(summaries), "deliveries": list(summaries)})
@@ -36,3 +37,9 @@ def read_arguments(ledger: Ledger, delivery_ids: Sequence[str], actor: str | Non
             lambda tx, now: append_audit(tx, now, actor, "delivery.arguments_viewed", "jobs", after=viewed)
         )
     return summaries
+
+
+def _summarize(content_type: str, prefix: bytes | None) -> str | None:
+    if is_encrypted(content_type):
+        return "encrypted" if prefix else "erased"
+    return summarize_arguments(bytes(prefix)) if prefix else None

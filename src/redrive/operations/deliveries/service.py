@@ -11,6 +11,7 @@ from redrive.domain.identity import Key, possible_event_ids
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
+from redrive.domain.sensitive import is_encrypted
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput
 from redrive.jobs.results import JobResult, read_result
@@ -233,7 +234,7 @@ class Operations:
         Raises:
             NotFound: The delivery does not exist, or the actor may not access it.
             Forbidden: The actor lacks the operator role.
-            Conflict: The payload was erased.
+            Conflict: The payload is sensitive, or was erased.
         """
         if actor is not None:
             self._audit_view(delivery_id, actor, "delivery.payload_viewed")
@@ -248,6 +249,9 @@ class Operations:
                     param="payload",
                     hint=f"to see who erased it, run: redrive show {delivery_id.strip()}",
                 )
+            if is_encrypted(content_type):
+                state = "is encrypted" if body else "was erased"
+                raise Conflict(f"the payload {state}, because it is sensitive", param="payload")
             return PayloadView(content_type, body)
 
         return self._ledger.read_sync(query)
@@ -262,8 +266,8 @@ class Operations:
     def arguments(self, deliveries: Sequence[str], *, actor: str | None = None) -> dict[str, str]:
         """Return a one-line summary of each job's arguments, by delivery ID, with credentials masked.
 
-        Events, broker messages and jobs without arguments are omitted. Each read by an ``actor`` is recorded in the
-        audit log.
+        A sensitive job's summary is ``encrypted`` or ``erased``. Events, broker messages and jobs without arguments are
+        omitted. Each read by an ``actor`` is recorded in the audit log.
 
         Args:
             deliveries: Up to 1,000 delivery IDs.

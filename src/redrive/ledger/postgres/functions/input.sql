@@ -376,7 +376,8 @@ BEGIN
   IF scope IS NOT NULL THEN
     PERFORM {schema}.check_label(scope, place || 'scope');
   END IF;
-  IF content_type IS NULL OR length(content_type) > 200 OR content_type COLLATE "C" !~ '^[ -~]*/[ -~]*$' THEN
+  IF content_type IS NULL OR length(content_type) > 200 OR content_type COLLATE "C" !~ '^[ -~]*/[ -~]*$'
+     OR media = 'application/vnd.redrive.encrypted' THEN
     PERFORM {schema}.bad_input(place || 'the content type is invalid', 'for example application/json');
   END IF;
   bytes := {schema}.body_of(payload, body, media = 'application/json' OR right(media, 5) = '+json', place);
