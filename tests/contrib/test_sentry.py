@@ -63,3 +63,10 @@ def test_sentry_events_can_include_payloads_and_skip_failures_that_will_be_retri
     details = [event["contexts"]["redrive"] for event in raised]
     assert [(detail["attempt"], detail["payload"]) for detail in details] == [(2, {"card": CARD})] * 3
     assert CARD in json.dumps(raised[0]["exception"])
+
+
+@pytest.mark.slow
+def test_sensitive_job_is_reported_without_payload_variables_or_message(capture):
+    events = capture(sensitive=True, send_payloads=True)
+    assert CARD not in json.dumps(events)
+    assert {event["exception"]["values"][-1]["type"] for event in exceptions(events)} == {"ValueError"}

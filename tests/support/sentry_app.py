@@ -23,14 +23,16 @@ class MemoryTransport(sentry_sdk.Transport):
 sentry_sdk.init(
     dsn="http://key@127.0.0.1/1", transport=MemoryTransport, auto_enabling_integrations=False, attach_stacktrace=True
 )
-app = Redrive()
-instrument(app, **json.loads(sys.argv[1]))
+options = json.loads(sys.argv[1])
+is_sensitive = options.pop("sensitive", False)
+app = Redrive(secret_keys=["any text of 32 characters or more"]) if is_sensitive else Redrive()
+instrument(app, **options)
 
 
 @app.handler("sync", policy=TWICE)
 def sync(ctx, payload):
     sentry_sdk.add_breadcrumb(category="job", message=ctx.delivery_id)
-    raise ValueError
+    raise ValueError(payload) if is_sensitive else ValueError
 
 
 @app.handler("async", policy=TWICE)
@@ -55,7 +57,7 @@ def unconfirmed(ctx, payload):
 with app:
     app.init()
     for key, name in enumerate(["sync", "async", "async", "expected", "unconfirmed"]):
-        app.enqueue(name, {"card": input()}, key=key)
+        app.enqueue(name, {"card": input()}, key=key, sensitive=is_sensitive)
     app.run(until_idle=True)
 # Not to stdout: closing uvloop interrupts a blocked write to a pipe, and with PYTHONUNBUFFERED Python drops the rest.
 Path("events.json").write_text(json.dumps({"version": sentry_sdk.VERSION, "events": events}))

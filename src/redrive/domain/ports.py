@@ -140,6 +140,7 @@ class HandlerDefaults(NamedTuple):
     on_failure: str | None = None
     pool: str | None = None
     priority: int = 2
+    is_sensitive: bool = False
 
 
 class RenewalResult(NamedTuple):

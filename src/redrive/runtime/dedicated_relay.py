@@ -16,6 +16,7 @@ from redrive.runtime.probe_reports import ProbeReporter
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import enable_logs, prepare_ledger, run_loop
 from redrive.runtime.selection import select_handlers
+from redrive.runtime.sensitive_sources import check_sensitive_sources
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.duties import Duty
@@ -56,6 +57,7 @@ async def relay(app: AppInternals, stop: asyncio.Event, reporter: ProbeReporter 
     enable_logs()
     select_handlers(app)
     check_schedules(app)
+    check_sensitive_sources(app)
     broker = TicketBroker(app.mechanism, app.environment)
     try:
         prepare = partial(prepare_ledger, app, stop)

@@ -43,6 +43,7 @@ from redrive.runtime.periodic import DutyHost, alert_standby, create_duties
 from redrive.runtime.probe_reports import ProbeReporter, longest_handler_s
 from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers
+from redrive.runtime.sensitive_sources import check_sensitive_sources
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
@@ -174,6 +175,7 @@ async def work(
     enable_logs()
     shorten_text_logs()
     select_handlers(app)
+    check_sensitive_sources(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
         isolation.check_not_in_child()

@@ -12,8 +12,9 @@ from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
 from redrive.domain.sensitive import original_type
 from redrive.domain.values import check_reason
-from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
+from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, UnknownHandler
 from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
+from redrive.jobs.producer.registered_policies import is_registered_as_sensitive
 from redrive.jobs.tasks.names import default_name
 from redrive.jobs.tasks.options import check_options
 from redrive.jobs.tasks.scalar_codec import dump_object
@@ -136,6 +137,14 @@ class TaskRegistry(HandlerRegistry):
             self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
             return
         handler = self._handlers.get(schedule.handler)
+        if schedule.payload and (
+            is_registered_as_sensitive(self.ledger, schedule.handler) if handler is None else handler.is_sensitive
+        ):
+            raise InvalidInput(
+                f"handler {schedule.handler!r} is sensitive, but a schedule stores its payload unencrypted",
+                param="payload",
+                hint="schedule a task without secret arguments, and load the secrets in that task",
+            )
         if handler is None:
             if allow_unknown:
                 return

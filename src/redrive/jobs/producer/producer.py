@@ -26,7 +26,7 @@ from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.jobs.producer.plain_duplicates import has_encrypted_jobs, match_plain_jobs
-from redrive.jobs.producer.registered_policies import preload_policies, registered_policy
+from redrive.jobs.producer.registered_policies import is_registered_as_sensitive, preload_policies, registered_policy
 from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.jobs.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
 from redrive.jobs.producer.submit import SubmitMixin, load_publishing
@@ -453,6 +453,12 @@ class Producer(SubmitMixin):
     def _encrypt(self, job: NewDelivery) -> NewDelivery:
         return self._cipher.encrypt_item(job)
 
+    def _encrypt_if_registered(self, job: NewDelivery) -> NewDelivery:
+        """Encrypt the job if its handler is sensitive in another application."""
+        if job.handler in self._known_handlers or is_encrypted(job.content_type):
+            return job
+        return self._encrypt(job) if is_registered_as_sensitive(self.ledger, job.handler) else job
+
     def _may_have_legacy_ids(self) -> bool:
         """Return False if the ledger has no IDs of an earlier release. This never opens the ledger."""
         ledger = self._ledger
@@ -470,6 +476,8 @@ class Producer(SubmitMixin):
                 for spec in specs
             ]
         )
+        if allow_unknown:
+            items = self._rejections.count_error(lambda: list(map(self._encrypt_if_registered, items)))
         for item in items:
             if item.options is not None and item.options.on_failure is not None and not allow_unknown:
                 check_callback(item.handler, item.options.on_failure, handlers)

@@ -1,4 +1,4 @@
-"""The retry policies of other applications' handlers, cached so that a busy producer makes no extra round trips."""
+"""The settings of other applications' handlers, cached so that a busy producer makes no extra round trips."""
 
 import time
 from collections.abc import Iterable
@@ -8,33 +8,44 @@ from weakref import WeakKeyDictionary
 
 from redrive.domain.policy import ResolvedPolicy
 from redrive.ledger.base import Ledger
-from redrive.ledger.tables.handlers import find_policy
+from redrive.ledger.tables.handlers import HandlerRegistration, find_registration
 
 _CACHE_S: Final = 1.0
-_caches: Final[WeakKeyDictionary[Ledger, dict[str, tuple[float, ResolvedPolicy]]]] = WeakKeyDictionary()
-"""For each ledger and handler, the time at which the entry expires, and the policy."""
+_MAX_CACHED: Final = 10_000
+_caches: Final[WeakKeyDictionary[Ledger, dict[str, tuple[float, HandlerRegistration]]]] = WeakKeyDictionary()
+"""For each ledger and handler, the time at which the entry expires, and the settings."""
 
 
 def registered_policy(ledger: Ledger, handler: str) -> ResolvedPolicy | None:
     """Return the policy that the handler's newest worker registered, or None."""
-    return _cached(ledger, handler) or _store(
-        ledger, handler, ledger.lookup_sync(partial(find_policy, handler=handler))
-    )
+    cached = _cached(ledger, handler)
+    return cached.policy if cached is not None and cached.policy is not None else _read(ledger, handler).policy
+
+
+def is_registered_as_sensitive(ledger: Ledger, handler: str) -> bool:
+    """Return whether the handler's newest worker requires its jobs to be encrypted."""
+    return (_cached(ledger, handler) or _read(ledger, handler)).is_sensitive
 
 
 async def preload_policies(ledger: Ledger, handlers: Iterable[str]) -> None:
-    """Fill the cache, so that :func:`registered_policy` does not block the event loop."""
+    """Fill the cache, so that the other functions do not block the event loop."""
     for handler in handlers:
         if _cached(ledger, handler) is None:
-            _store(ledger, handler, await ledger.lookup(partial(find_policy, handler=handler)))
+            _store(ledger, handler, await ledger.lookup(partial(find_registration, handler=handler)))
 
 
-def _cached(ledger: Ledger, handler: str) -> ResolvedPolicy | None:
-    expires_at, policy = _caches.get(ledger, {}).get(handler, (0.0, None))
-    return policy if time.monotonic() < expires_at else None
+def _cached(ledger: Ledger, handler: str) -> HandlerRegistration | None:
+    expires_at, registration = _caches.get(ledger, {}).get(handler, (0.0, None))
+    return registration if time.monotonic() < expires_at else None
 
 
-def _store(ledger: Ledger, handler: str, policy: ResolvedPolicy | None) -> ResolvedPolicy | None:
-    if policy is not None:
-        _caches.setdefault(ledger, {})[handler] = (time.monotonic() + _CACHE_S, policy)
-    return policy
+def _read(ledger: Ledger, handler: str) -> HandlerRegistration:
+    return _store(ledger, handler, ledger.lookup_sync(partial(find_registration, handler=handler)))
+
+
+def _store(ledger: Ledger, handler: str, registration: HandlerRegistration) -> HandlerRegistration:
+    cache = _caches.setdefault(ledger, {})
+    if len(cache) >= _MAX_CACHED:  # an API's callers choose the names
+        cache.clear()
+    cache[handler] = (time.monotonic() + _CACHE_S, registration)
+    return registration

@@ -167,15 +167,19 @@ ON CONFLICT (code, session) DO UPDATE SET count = rejection.count + excluded.cou
 INSERT INTO rejection (code, count) VALUES (?1, ?2) ON CONFLICT (code) DO UPDATE SET count = count + ?2
 
 -- name: handler_policy
-SELECT p.spec FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version WHERE h.handler = $1::text
+SELECT p.spec, h.is_sensitive FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version
+WHERE h.handler = $1::text
 
 -- name: handler_set
 -- Store the handler settings needed to enqueue from plain SQL or another application.
 -- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now $7 on_failure $8 pool $9 priority
+-- $10 is_sensitive
 INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at, on_failure,
-                              pool, priority)
-VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint, $7::text, $8::text, $9::smallint)
+                              pool, priority, is_sensitive)
+VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint, $7::text, $8::text, $9::smallint,
+        $10::smallint)
 ON CONFLICT (handler) DO UPDATE
 SET envelope_version = excluded.envelope_version, policy_version = excluded.policy_version,
     max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at,
-    on_failure = excluded.on_failure, pool = excluded.pool, priority = excluded.priority
+    on_failure = excluded.on_failure, pool = excluded.pool, priority = excluded.priority,
+    is_sensitive = excluded.is_sensitive

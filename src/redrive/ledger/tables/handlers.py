@@ -1,11 +1,19 @@
 """The retry policies that workers register for their handlers, for SQL and other applications to enqueue with."""
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import HandlerDefaults
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+
+
+class HandlerRegistration(NamedTuple):
+    """The settings that a producer needs if it does not have the handler."""
+
+    policy: ResolvedPolicy | None
+    is_sensitive: bool
 
 
 def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
@@ -14,10 +22,13 @@ def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
         policy = handler.policy
         tx.run(sql("policy_insert"), (policy.version, policy.spec()))
         row = (handler.handler, handler.envelope_version, policy.version, policy.max_attempts, policy.max_age, now)
-        tx.run(sql("handler_set"), (*row, handler.on_failure, handler.pool, handler.priority))
+        tx.run(
+            sql("handler_set"), (*row, handler.on_failure, handler.pool, handler.priority, int(handler.is_sensitive))
+        )
 
 
-def find_policy(tx: Tx, handler: str) -> ResolvedPolicy | None:
-    """Return the policy that the handler's newest worker registered, or None if there has been no such worker."""
-    rows = tx.rows(sql("handler_policy"), (handler,))
-    return ResolvedPolicy.from_spec(rows[0][0]) if rows else None
+def find_registration(tx: Tx, handler: str) -> HandlerRegistration:
+    """Return the settings that the handler's newest worker registered. Without such a worker, there is no policy."""
+    for spec, is_sensitive in tx.rows(sql("handler_policy"), (handler,)):
+        return HandlerRegistration(ResolvedPolicy.from_spec(spec), bool(is_sensitive))
+    return HandlerRegistration(None, False)

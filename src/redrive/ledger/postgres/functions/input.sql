@@ -293,6 +293,7 @@ DECLARE
   max_age      bigint;
   due          bigint;
   wait         bigint := 0;
+  is_sensitive smallint;
 BEGIN
   PERFORM {schema}.check_slug(handler, place || 'handler');
   PERFORM {schema}.check_label(tenant, place || 'tenant');
@@ -308,9 +309,13 @@ BEGIN
   ELSIF priority IS NULL OR priority NOT BETWEEN 0 AND 3 THEN
     PERFORM {schema}.bad_input(place || 'priority must be 0, 1, 2 or 3');
   END IF;
-  SELECT h.envelope_version, h.policy_version, h.max_attempts, h.max_age
-  INTO envelope, policy_version, max_attempts, max_age
+  SELECT h.envelope_version, h.policy_version, h.max_attempts, h.max_age, h.is_sensitive
+  INTO envelope, policy_version, max_attempts, max_age, is_sensitive
   FROM {schema}.handler AS h WHERE h.handler = delivery_of.handler;
+  IF is_sensitive = 1 THEN
+    PERFORM {schema}.bad_input(format('%shandler %s is sensitive, and SQL cannot encrypt its payload', place, handler),
+                               'enqueue it from Python or through the REST API, with secret_keys configured');
+  END IF;
   IF json_typeof(policy) = 'null' THEN
     policy := NULL;
   END IF;
