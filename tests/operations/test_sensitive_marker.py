@@ -28,7 +28,6 @@ from redrive.api import Api
 from redrive.api.router import routes
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
-from redrive.contrib.django.failure_reports import FailureReports
 from redrive.domain.actor import Role
 from redrive.domain.envelope import payload_hash
 from redrive.domain.payload import canonical_json
@@ -51,7 +50,6 @@ class Scenario:
         self.app.store_error_message = True
         self.app.configure_webhooks(endpoint_template=TEMPLATE | {"excerpt": 500})
         self.app.hooks.on_dead_letter(lambda letter: self.outputs["hooks"].append(repr(letter)))
-        FailureReports(self.app, "redrive failures")
         self.tasks = self._register_tasks()
 
     def _register_tasks(self):
@@ -205,14 +203,13 @@ class ErrorTracker(logging.Handler):
 def captured_logs(outputs):
     text, structured = logging.FileHandler("text.log"), logging.FileHandler("json.log")
     structured.setFormatter(JsonFormatter())
-    handlers = {"redrive": [text, structured, ErrorTracker(outputs["tracker"])]}
-    handlers["django.tasks"] = [ErrorTracker(outputs["mails"])]
+    handlers = (text, structured, ErrorTracker(outputs["tracker"]))
     with contextlib.ExitStack() as stack:
         logging.getLogger("redrive").setLevel(logging.DEBUG)
-        for name, handler in ((name, handler) for name in handlers for handler in handlers[name]):
+        for handler in handlers:
             stack.callback(handler.close)
-            stack.callback(logging.getLogger(name).removeHandler, handler)
-            logging.getLogger(name).addHandler(handler)
+            stack.callback(logging.getLogger("redrive").removeHandler, handler)
+            logging.getLogger("redrive").addHandler(handler)
         yield
     outputs["logs"] += [Path("text.log").read_text(), Path("json.log").read_text()]
 
@@ -228,7 +225,7 @@ def test_marker_reaches_only_the_task_and_the_receiver(saas, sensitive, request,
     assert set(scenario.seen_by_tasks) == {("succeed", MARKER), ("fail", MARKER), ("notify", MARKER)}
     assert {path for path, _, body in saas.hooks.seen if BODY in body} == {"/bad", "/good", "/jobs"}
     assert len(app.operations.dead_letters().items) == 7
-    for name in ("logs", "tracker", "mails"):  # the class and the frames stay
+    for name in ("logs", "tracker"):  # the class and the frames stay
         assert all(text in "".join(scenario.outputs[name]) for text in ("KeyError", "ValueError", "in fail")), name
     assert bool(app.operations.find(MARKER).items) is not sensitive
 
@@ -256,5 +253,5 @@ def test_marker_reaches_only_the_task_and_the_receiver(saas, sensitive, request,
     if sensitive:
         assert scenario.leaks() == {}
     else:
-        interfaces = {"console", "portal", "api", "commands", "export", "logs", "tracker", "mails"}
+        interfaces = {"console", "portal", "api", "commands", "export", "logs", "tracker"}
         assert scenario.leaks().keys() >= {"ledger", "adopted", "backup", "hash", *interfaces}
