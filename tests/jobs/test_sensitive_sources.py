@@ -1,12 +1,16 @@
 """Sensitive events, their readers, and the producers that do not have a sensitive handler."""
 
 import json
+import tomllib
 
 import psycopg
 import pytest
 from tests.support.api_rig import ApiUser
+from tests.support.cleanup_rig import POLICY
+from tests.support.cli_rig import receiver
 from tests.support.endpoints_rig import KEY
 from tests.support.portal_rig import TEMPLATE, Visitor
+from tests.support.source_rig import Source
 from tests.support.table_scan import find_text, read_tables
 
 from redrive import JobSpec, Redrive
@@ -43,7 +47,7 @@ def test_receiver_gets_the_original_body_and_type_with_a_valid_signature(saas):
     saas.work()
     ((_, headers, body),) = saas.hooks.seen
     assert (headers["content-type"], body) == ("text/plain", SECRET.encode())
-    verify(body, headers, saas.acme.secret(endpoint.id).secret)
+    verify(saas.acme.reveal_secret(endpoint), headers, body, now=int(headers["webhook-timestamp"]))
 
 
 def test_schema_is_checked_before_encryption(saas):
@@ -73,9 +77,9 @@ def test_correction_resend_and_backfill_stay_sensitive(saas):
     saas.work()
     deliveries = {view.disposition: view.id for view in saas.app.operations.search().items}
     assert "is encrypted" in Visitor(saas.app).get(f"/deliveries/{deliveries['dead']}").text
-    saas.acme.create(saas.hooks.url("/c"))
+    added = saas.acme.create(saas.hooks.url("/c"))
     saas.app.resend(deliveries["delivered"], reason="lost")
-    saas.app.resend(destination=saas.acme.list()[-1].id, tenant="acme", since="1h", reason="backfill")
+    saas.app.resend(destination=added.id, backfill=True, since="1h", reason="new endpoint")
     for _ in range(3):
         saas.work("1m")
     saas.hooks.answers = {}
@@ -96,7 +100,7 @@ def test_readers_report_encrypted_and_erased_payloads(saas):
     for delivery, word in ((erased, "erased"), (dead, "encrypted")):
         with pytest.raises(Conflict, match=word):
             operations.payload(delivery)
-    assert [item["payload"] for item in saas.app.dead_letters.export().items] == [None]
+    assert [item["payload"] for item in saas.app.dead_letters.export()] == [None]
     ciphertext = next(row["payload"] for row in read_tables(saas.url)["delivery"] if row["payload"])
     assert not operations.find(bytes(ciphertext)[:8].decode()).items
 
@@ -130,7 +134,7 @@ def test_producer_without_the_handler_encrypts_or_refuses(saas, policy):
             keyless.enqueue_many([spec], allow_unknown=True)
         user = ApiUser(Api(keyless), saas.app.tokens.create("ci", Role.ADMIN)[0])
         jobs = [{"handler": "mail", "unique": True, "payload": spec.payload}]
-        assert "secret_keys" in user.post("/jobs", 400, jobs=jobs, allow_unknown=True)["message"]
+        assert "secret_keys" in user.post("/jobs", 422, jobs=jobs, allow_unknown=True)["message"]
     assert not find_text(read_tables(saas.url), SECRET)
     saas.work()
     assert payloads == [spec.payload] * 2
@@ -164,27 +168,35 @@ def test_tenant_schedule_with_a_payload_is_refused(saas):
 
 @pytest.mark.parametrize("source", ["schedule", "queue", "after_delete"])
 def test_worker_refuses_a_source_that_stores_the_payload(tmp_path, source):
-    with Redrive(f"sqlite:///{tmp_path}/ledger.db", secret_keys=[KEY]) as app:
+    policy = tomllib.loads(POLICY)["cleanup"]["notes"] | {"after_delete": {"handler": "mail", "columns": ["id"]}}
+    cleanup = {"notes": policy} if source == "after_delete" else {}
+    with receiver() as broker, Redrive(f"sqlite:///{tmp_path}/ledger.db", secret_keys=[KEY], cleanup=cleanup) as app:
         app.init()
         register(app)
         if source == "schedule":
             app.schedule("daily", every="1d", payload={"token": SECRET}, sensitive=True)(lambda ctx, payload: None)
         elif source == "queue":
-            queue = {"kind": "redis-stream", "url": f"unix://{tmp_path}/redis", "queue": "in", "dead": "dead"}
+            queue = {"kind": "rabbitmq", "url": f"amqp://127.0.0.1:{broker.port}", "queue": "in", "dead": "dead"}
             app.add_queues({"in": queue | {"consume": "mail", "import": True}})
-        else:
-            after_delete = {"handler": "mail", "columns": ["path"]}
-            app.cleanup("files", table="files", timestamp="at", keep="1d", after_delete=after_delete)
         with pytest.raises(ConfigError, match="unencrypted"):
             app.run(burst=True)
         assert not find_text(read_tables(app.url), SECRET)
 
 
-def test_consumer_without_a_key_leaves_its_messages(tmp_path):
-    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+@pytest.mark.parametrize("body", ["json", "bytes"])
+def test_consumer_encrypts_messages_and_leaves_them_without_a_key(request, tmp_path, monkeypatch, body):
+    monkeypatch.chdir(tmp_path)
+    source, url = Source("redis-stream", request), f"sqlite:///{tmp_path}/redrive.db"
+    with Redrive(url) as keyless, Redrive(url, secret_keys=[KEY]) as app:
         app.init()
-        register(app)
-        queue = {"kind": "redis-stream", "url": f"unix://{tmp_path}/redis", "queue": "in", "dead": "dead"}
-        app.add_queues({"in": queue | {"consume": "mail"}})
+        queues = source.create(consume="mail", body=body)
+        source.publish([{"token": SECRET}])
+        register(keyless)
+        keyless.add_queues(queues)
         with pytest.raises(ConfigError, match="secret_keys"):
-            app.run(burst=True)
+            keyless.run(burst=True)
+        payloads = register(app)
+        app.add_queues(queues)
+        app.run(burst=True)
+        assert SECRET in str(payloads)
+        assert not find_text(read_tables(url), SECRET)

@@ -230,6 +230,19 @@ class FailureReports(SandboxCase):
         self.box.drain(may_die=True)
         assert len(mail.outbox) == 4
 
+    def test_mail_about_a_sensitive_job_has_no_message(self):
+        app.configure_webhooks(secret_keys=["any text of 32 characters or more"])
+        outages.add("purge")
+        failed = app.enqueue("vendored.purge", sensitive=True)
+        succeeded = app.enqueue("shop.background.create_group", {"name": "ada"}, sensitive=True)
+        self.box.drain(may_die=True)
+        (message,) = mail.outbox
+        assert 'raise OSError("storage' in message.body
+        assert "Exception Value: (message omitted" in message.body
+        assert default_task_backend.get_result(failed.delivery_id).status == "FAILED"
+        result = default_task_backend.get_result(succeeded.delivery_id)
+        assert (result.kwargs, result.return_value) == ({}, "ada")
+
     def test_attempts_that_are_retried_send_no_mail(self):
         flaky.using(backend="retrying").enqueue(2)
         self.box.drain()
