@@ -72,10 +72,13 @@ def _without_variables(entry: TracebackType | None) -> TracebackType | None:
     for frame, line in reversed(list(traceback.walk_tb(entry))):
         source = frame.f_code
         code = _unstarted.__code__.replace(
-            co_filename=source.co_filename, co_name=source.co_name, co_qualname=source.co_qualname
+            co_filename=source.co_filename,
+            co_name=source.co_name,
+            co_qualname=source.co_qualname,
+            co_firstlineno=line or 0,
         )
         names = {name: frame.f_globals.get(name) for name in ("__name__", "__package__")}
-        copy = TracebackType(copy, FunctionType(code, names)().gi_frame, -1, line or 0)
+        copy = TracebackType(copy, FunctionType(code, names)().gi_frame, 0, line or 0)
     return copy
 
 
