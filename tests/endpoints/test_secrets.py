@@ -241,7 +241,8 @@ def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadloc
             other_change.execute("UPDATE redrive.ledger SET registry = 1")
             change = pool.submit(changes[operation])
             until(lambda: execute(saas.url, waiting))
-            unlocked = other_change.execute("SELECT 1 FROM redrive.stored_secret FOR UPDATE SKIP LOCKED").fetchall()
+            lock = "SELECT 1 FROM redrive.stored_secret WHERE destination_id = %s FOR UPDATE SKIP LOCKED"
+            unlocked = other_change.execute(lock, (endpoint.id,)).fetchall()
         change.result()
     assert len(unlocked) == 2
 

@@ -57,6 +57,7 @@ def is_sensitive(app, job):
     return is_encrypted(app.operations.show(job.id).content_type)
 
 
+@pytest.mark.promise("sensitive-encrypted")
 def test_payload_checkpoint_and_result_are_stored_encrypted(rig, open_app):
     app = open_app(OLD_KEY)
 
@@ -109,6 +110,7 @@ def test_call_is_refused_without_a_key_or_with_a_wrong_value(rig, open_app):
     assert rig.desk.ask("SELECT count(*) FROM @delivery") == [(0,)]
 
 
+@pytest.mark.promise("sensitive-waits-for-key")
 @pytest.mark.full_except("sqlite-none")
 @pytest.mark.parametrize("keys", [(), (NEW_KEY,)], ids=["none", "other"])
 def test_worker_without_the_key_uses_no_attempt_and_raises_an_incident(rig, open_app, keys):
@@ -185,6 +187,7 @@ def test_keys_of_members_that_a_job_adds_depend_on_the_hash_key(rig, open_app):
     assert list(batch.results("mail")) == [MARKER]
 
 
+@pytest.mark.promise("sensitive-rekey")
 def test_everything_opens_with_only_the_new_key_after_a_rekey(rig, open_app):
     seen = []
 
