@@ -98,6 +98,13 @@ def leave_the_worker_idle(world):
     world.wait(5 * MINUTE)
 
 
+@case("expiring", "incident", 0, None, None, clears=False)
+def let_every_job_expire(world):
+    now = world.desk.now
+    for at in (now - 10 * MINUTE, now - 5 * MINUTE, now):
+        world.app.ledger.transact_sync(lambda tx, _, at=at: tx.run(sql("expiry_count"), ("ping", 1, at)))
+
+
 @case("schedule_stuck", "warning", 0, None, None, clears=False)
 def schedule_an_event_that_reaches_nobody(world):
     world.app.tenant_schedules.set("report", tenant="acme", every="1m", event_type="a", destination=world.endpoint)

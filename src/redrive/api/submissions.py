@@ -6,6 +6,7 @@ from pydantic import AfterValidator, BaseModel, Field, WithJsonSchema
 
 from redrive.access import lookup
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.instants import read_expires
 from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.policy import Jitter, OnUnknown
 from redrive.domain.selectors import refuse_missing
@@ -161,6 +162,7 @@ class NewJob(_Body):
     retry_on: Annotated[_Texts, AfterValidator(tuple)] | None = None
     metadata: Any = None
     on_failure: Text | None = None
+    expires: Annotated[Text, converted_by(lambda text, name, caller: read_expires(text))] | None = None
     sensitive: bool = False
 
 

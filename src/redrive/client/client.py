@@ -21,7 +21,7 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.policy import policy_table
 from redrive.domain.selectors import without_none
 from redrive.domain.text_values import with_text_values
-from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name
+from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
 from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
@@ -330,6 +330,11 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
     for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:
             timing[name] = f"{duration_us(duration, name)}us"
+    if isinstance(spec.expires, datetime):
+        utc_us(spec.expires, "expires")  # refuses a time without a zone
+        timing["expires"] = _encode_time(spec.expires)
+    elif spec.expires is not None:
+        timing["expires"] = f"{duration_us(spec.expires, 'expires')}us"
     options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata, spec.on_failure)
     fields = {
         "handler": spec.handler,

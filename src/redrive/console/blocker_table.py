@@ -17,6 +17,7 @@ _TITLES: Final = {
     BlockerCode.SECRETS_EXPIRED: "{} has had no valid signing secret",
     BlockerCode.UNREACHABLE: "{} has lost a wake-up, with work waiting",
     BlockerCode.NOT_STARTING: "{} has had deliveries waiting to start",
+    BlockerCode.EXPIRING: "{} has had all its jobs expire",
     BlockerCode.SCHEDULE_STUCK: "{} has been missing its scheduled runs",
     BlockerCode.REPLAY_HALTED: "A replay has been halted",
     BlockerCode.UNSENT: "{} has been missing events that were meant for it",

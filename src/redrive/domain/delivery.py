@@ -14,6 +14,8 @@ from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
 from redrive.domain.policy import ResolvedPolicy
 
+EXPIRED_UNSTARTED: Final = "expired_unstarted"
+"""Kind of the history entry of a job that its ``expires`` ended. Its amount is the expiry time."""
 MAX_RECORDED_DUPLICATES: Final = 8
 """Duplicate and conflicting enqueues recorded individually per delivery. Further ones are only counted."""
 

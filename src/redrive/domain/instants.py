@@ -79,6 +79,11 @@ _PARTIAL_DATE: Final = (
 _DATE_SIGNS: Final = rf".*(?::|\d[-/]|\.\d+\.|{'|'.join(month[:3] for month in _MONTHS)})|@\d|now$|in |\+"
 
 
+def read_expires(text: str) -> datetime | str:
+    """Parse a job's ``expires`` if it starts with a date. Any other text is a duration, and is returned unchanged."""
+    return read_instant(text, "expires") if re.match(r"\d{4}-\d\d-", text) else text
+
+
 def read_instant(
     text: str, param: str, *, now: int | None = None, zone: tzinfo | None = None, find_zone: FindZone | None = None
 ) -> datetime:

@@ -5,12 +5,14 @@ The headers of a consumed broker message are stored here too, so that they take 
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from redrive.domain.payload import canonical_json
 from redrive.domain.pools import DEFAULT_POOL, check_pool
-from redrive.domain.values import check_slug, duration_us
+from redrive.domain.units import TEN_YEARS
+from redrive.domain.values import check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 MAX_METADATA_BYTES: Final = 4096
@@ -28,6 +30,13 @@ class UnsetPriority(int):
 
 
 DEFAULT_PRIORITY: Final[int] = UnsetPriority(2)
+
+
+class Expiry(NamedTuple):
+    """A job's ``expires``: microseconds after its due time, or a time. With neither, the job never expires."""
+
+    after_us: int | None = None
+    at: int | None = None
 
 
 class JobOptions(NamedTuple):
@@ -49,6 +58,7 @@ class JobOptions(NamedTuple):
     """The failure callbacks that this job is or descends from. Its own failure enqueues none of them again."""
     failure: str | None = None
     """In a failure callback, a JSON object with the fields of ``Failure`` and the failed job's envelope version."""
+    expires: Expiry | None = None
 
     @property
     def named_pool(self) -> str | None:
@@ -94,6 +104,30 @@ def callback_name(on_failure: object) -> str:
             hint="register the callback with @app.task, and set its options there",
         )
     return check_slug(name, "on_failure")
+
+
+def check_expires_duration(expires: Any, param: str = "expires") -> int:
+    """Convert an ``expires`` that must be a duration to microseconds, or raise :class:`InvalidInput`."""
+    if (after_us := duration_us(expires, param)) == 0:
+        raise InvalidInput("expires must be greater than 0", param=param, hint="omit it for a job that never expires")
+    return after_us
+
+
+def check_expires(expires: object, due_at: int) -> Expiry:
+    """Validate the ``expires`` of a job that is due at ``due_at``, or raise :class:`InvalidInput`."""
+    if not isinstance(expires, datetime):
+        return Expiry(after_us=check_expires_duration(expires))
+    if (expires_at := utc_us(expires, "expires")) <= due_at:
+        raise early_expiry_error()
+    if expires_at - due_at > TEN_YEARS:
+        raise InvalidInput("expires is more than ten years after the job's due time", param="expires")
+    return Expiry(at=expires_at)
+
+
+def early_expiry_error() -> InvalidInput:
+    """Build the error for a job that could never start."""
+    hint = "nothing was enqueued; pass a later time, or a duration, which counts from the due time"
+    return InvalidInput("expires must be after the job's due time", param="expires", hint=hint)
 
 
 def check_priority(priority: object) -> int:
@@ -171,6 +205,8 @@ def _parse_options(text: str) -> tuple[JobOptions, int]:
     fields = json.loads(text)
     values = map(fields.get, JobOptions._fields)
     options = JobOptions._make(tuple(value) if isinstance(value, list) else value for value in values)
+    if options.expires is not None:
+        options = options._replace(expires=Expiry(*options.expires))
     return options, fields["priority"]
 
 
@@ -190,6 +226,11 @@ def event_version_of(text: str | None) -> int | None:
 def enqueued_at_of(text: str | None) -> int | None:
     """Return the enqueue time that :func:`encode_options` stored, if any."""
     return None if text is None else json.loads(text).get("enqueued_at")
+
+
+def earliest_expiry_of(text: str | None) -> int | None:
+    """Return the earliest time at which a job can expire, which the ledger adds to its stored options."""
+    return None if text is None else json.loads(text).get("earliest_expiry")
 
 
 def metadata_of(text: str | None) -> dict[str, Any]:

@@ -114,6 +114,8 @@ class Category(enum.StrEnum):
     """A local fault, such as exhausted file descriptors, an unreadable secret or an unreachable proxy."""
     AGE = "age"
     """The delivery reached its maximum age while waiting for an attempt."""
+    EXPIRED = "expired"
+    """The job had not started by its ``expires``, and ended as ``no_op`` without an attempt."""
     # Why an imported message was in a broker's dead-letter queue. Its consumer may have processed it.
     CONSUMER_REJECTED = "consumer_rejected"
     """A RabbitMQ consumer rejected the imported message."""
@@ -255,6 +257,8 @@ OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
 UNDECODABLE = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 THROTTLED = Outcome(OutcomeKind.DEFERRED, Category.THROTTLED)
 """The destination was blocked or paused after the delivery was leased but before it started."""
+EXPIRED = Outcome(OutcomeKind.DEFERRED, Category.EXPIRED)
+"""A worker returns an expired job unstarted, and the ledger ends it."""
 SUCCESS: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP)
 UNCHARGED: Final = (OutcomeKind.INTERRUPTED, OutcomeKind.DEFERRED)
 """Outcome kinds that are valid only for attempts that never started."""

@@ -141,6 +141,7 @@ class HandlerDefaults(NamedTuple):
     pool: str | None = None
     priority: int = 2
     is_sensitive: bool = False
+    expires_us: int | None = None
 
 
 class RenewalResult(NamedTuple):

@@ -84,6 +84,8 @@ class Schedule:
     """Name or ID of the only destination that gets the event."""
     version: int | None = None
     """Version of the event's payload."""
+    expires_us: int | None = None
+    """Time within which a run must start, in place of its handler's ``expires``."""
 
     def with_default_zone(self, zone: tzinfo) -> Schedule:
         """Return the schedule in ``zone``, if it has a cron expression without a zone of its own."""

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from redrive.domain.delivery import EXPIRED_UNSTARTED
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import WITHHELD, is_http_job, runs_user_code
 from redrive.domain.outcome import FAILURE_TEXT, UNSTARTED, Category
@@ -19,6 +20,7 @@ from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, Pa
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
 from redrive.ledger.tables.foreign_tasks import AUTOMATIC
+from redrive.ledger.tables.pools import expiry_time
 from redrive.ledger.times import format_ago, format_utc
 from redrive.ledger.tx import Tx, int_array
 
@@ -93,6 +95,7 @@ class ExplanationInput:
     """Whether to leave out the last attempt's error, because the caller states it separately."""
     was_held: bool = False
     has_checkpoint: bool = False
+    expires_at: int | None = None
 
     @property
     def last(self) -> AttemptView | None:
@@ -130,6 +133,8 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, sees_all=sees_all)
     details = ExplanationInput(view, timeline.load_attempts(tx, seq), entries, names, now, reasons=reasons)
+    if view.disposition == "waiting" and runs_user_code(view.handler):
+        return replace(details, expires_at=expiry_time(tx, seq))
     if view.disposition != "dead":
         return details
     return replace(
@@ -291,6 +296,9 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
                 f"{next_attempt} starts at {due_time}, "
                 f"because {details.target} {describe_failure(last_attempt.category, last_attempt.status, view.handler)}"
             )
+    if details.expires_at is not None:
+        steps.append(f"it expires unless it starts by {format_utc(details.expires_at)}")
+    elif main_reason.code in ("retry", "not_due"):
         steps.append(
             f"it becomes a dead letter if it runs out of attempts or is not delivered by {format_utc(view.deadline_at)}"
         )
@@ -390,6 +398,10 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
 
 def _explain_delivered(details: ExplanationInput) -> Explanation:
     view = details.view
+    if expiry := details.latest(EXPIRED_UNSTARTED):
+        state = f"no_op: expired before it started, {_format_time(expiry.at, details.now)}"
+        next_step = "an expired job cannot be replayed; if it is still needed, enqueue it again with a new key"
+        return Explanation("no_op", expiry.at, "Expired before it started", state, next_step, _describe_effect(details))
     last_success = next(
         (record for record in reversed(details.attempts) if record.outcome in ("delivered", "no_op")), None
     )

@@ -36,6 +36,7 @@ from redrive.health.storage import measure_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.lifecycle.unreachable import WakeupKind
+from redrive.ledger.statements import sql
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.gauges import Gauges
@@ -87,6 +88,8 @@ def render_metrics(
         _add_pause_metrics(page, snapshot)
         _add_replay_metrics(page, snapshot)
         _add_counters(page, snapshot, counters.totals(tx))
+        expired = [({"handler": handler}, total) for handler, total in tx.rows(sql("expiry_totals"))]
+        page.counter("redrive_jobs_expired_total", "Jobs that expired before they started", expired)
         _add_storage_metrics(page, measure_storage(tx, snapshot.now_at, retention))
         return page
 

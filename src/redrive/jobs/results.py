@@ -91,7 +91,7 @@ class Results(ReportsWrongTypes):
 
         Raises:
             JobFailed: The job was dead-lettered.
-            JobCancelled: The job was cancelled.
+            JobCancelled: The job was cancelled, or expired before it started.
             ResultTimeout: The job is still unfinished. It is not cancelled.
             ResultUnavailable: The job succeeded, but its return value could not be stored.
             NotFound: The job does not exist, is not committed yet or was deleted by ledger retention.
@@ -146,6 +146,8 @@ def _read_value(delivery_id: str, cipher: PayloadCipher | None, tx: Tx) -> Any:
             f"job {view.id} ({view.handler}) was dead-lettered; last outcome: {last_outcome}",
             hint=f"for details, run: redrive why {view.id}",
         )
+    if result.state == "no_op" and timeline.load_delivery(tx, _find_job(tx, delivery_id)[0]).is_expired:
+        raise JobCancelled(f"job {delivery_id} expired before it started", hint=hint)
     if result.state == "cancelled":
         raise JobCancelled(f"job {delivery_id} was cancelled", hint=hint)
     if result.state in ("waiting", "leased"):

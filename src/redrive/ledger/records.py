@@ -18,7 +18,7 @@ from redrive.domain.failure_cause import FailureCause
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.keyless import display_key
 from redrive.domain.ordering import BLOCKED_OFFSET_US
-from redrive.domain.outcome import IMPORT_CATEGORIES, Flag
+from redrive.domain.outcome import IMPORT_CATEGORIES, Category, Flag
 from redrive.domain.stack import ExceptionTrace, decode_stack
 from redrive.ledger.record_base import Record as Record
 from redrive.ledger.times import format_iso as format_iso
@@ -103,6 +103,11 @@ class DeliveryView(Record):
     def has_retry_budget(self) -> bool:
         """Whether ``max_attempts`` and ``deadline_at`` apply. False for an imported message until it is replayed."""
         return not (self.disposition == "dead" and not self.attempt and self.last_category in IMPORT_CATEGORIES)
+
+    @property
+    def is_expired(self) -> bool:
+        """Whether the job ended as ``no_op`` because it had not started by its ``expires``."""
+        return self.disposition == "no_op" and self.last_category == Category.EXPIRED
 
     def is_delayed(self, now: int) -> bool:
         """Return whether the delivery still waits for its ``delay`` or ``at``, at a time in microseconds UTC."""

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, ExceptionText, Flag, Outcome, OutcomeKind
+from redrive.domain.outcome import EXPIRED, OWN_FAULT, THROTTLED, Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import Handler, LeaseGuard
 from redrive.errors import ConfigError
 from redrive.logs import IS_SUPERSEDED
@@ -216,6 +216,8 @@ class _IsolatedHandler:
                 await to_daemon_thread(self.job.is_stopped, context._lease) or await context.cancel_requested_async()
             ):
                 return THROTTLED
+            if not reused and await self.job.has_expired(context._lease):
+                return EXPIRED
             if not guard.holds():
                 return None
             guard.start()

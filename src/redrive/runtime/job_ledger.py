@@ -12,6 +12,7 @@ from redrive.process.threads import to_daemon_thread
 lazy from redrive.ledger.base import Ledger
 lazy from redrive.ledger.lifecycle import close
 lazy from redrive.ledger.limits import limit_scopes
+lazy from redrive.ledger.tables.pools import expiry_time
 
 
 class JobLedger:
@@ -46,6 +47,12 @@ class JobLedger:
         scope_names = (lease.handler, lease.destination, lease.tenant, options_of(lease.options).pool)
         scopes = ledger.read_sync(lambda tx: limit_scopes.scopes_for_delivery(tx, ledger.estimate(), *scope_names))
         return any(scope.paused or scope.blocked_until_at is not None for scope in scopes)
+
+    def expired(self, lease: Lease) -> bool:
+        """Return whether a leased job has missed its ``expires``. Queries the ledger."""
+        ledger = self._ledger()
+        expires_at = ledger.read_sync(lambda tx: expiry_time(tx, lease.seq))
+        return expires_at is not None and expires_at <= max(lease.started_at, ledger.estimate())
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         """Return the transaction callback that records the outcome and duration of the leased attempt."""

@@ -12,7 +12,13 @@ from typing import Any, Unpack
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.job_options import RetryOn, callback_name, check_priority, check_retry_on
+from redrive.domain.job_options import (
+    RetryOn,
+    callback_name,
+    check_expires_duration,
+    check_priority,
+    check_retry_on,
+)
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.pools import check_pool
 from redrive.domain.schedule import Schedule
@@ -134,6 +140,7 @@ class HandlerRegistry(Producer):
         priority: int = 2,
         retry_on: RetryOn | None = None,
         on_failure: NamedTask | str | None = None,
+        expires: float | timedelta | str | None = None,
     ) -> Callable[[F], F]:
         """Register a sync or async function ``(context, payload)`` as a job handler.
 
@@ -169,6 +176,8 @@ class HandlerRegistry(Producer):
                 By default, every exception is retried.
             on_failure: The task, or the name of a task or handler, to enqueue when a job becomes a dead letter. It gets
                 the job's arguments and a :class:`Failure`.
+            expires: Time after its due time at which a job that has not started ends as ``no_op``, such as
+                ``"20s"``. By default, jobs do not expire.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -202,6 +211,7 @@ class HandlerRegistry(Producer):
         pool, priority = None if pool is None else check_pool(pool), check_priority(priority)
         retried = None if retry_on is None else check_retry_on(retry_on)
         callback = None if on_failure is None else callback_name(on_failure)
+        expires_us = None if expires is None else check_expires_duration(expires)
         payload_decoders = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
         job_ledger = JobLedger(lambda: self.ledger, lambda: self._random())
@@ -242,6 +252,9 @@ class HandlerRegistry(Producer):
                 retry_on=retried,
                 on_failure=callback,
                 peers=self._handlers,
+                expires_us=expires_us,
+                expired=job_ledger.expired,
+                ledger_time=lambda: self.ledger.estimate(),
             )
             return function
 
@@ -280,7 +293,7 @@ class HandlerRegistry(Producer):
                 ``skip``, or ``allow`` (run concurrently).
             payload: Extra fields for each run's payload, or a task's arguments as JSON values.
             tenant: The tenant that owns the runs. Defaults to ``default``.
-            **options: Options for :meth:`handler`.
+            **options: Options for :meth:`handler`. A task takes only ``expires``, which applies to the schedule's runs.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -296,6 +309,7 @@ class HandlerRegistry(Producer):
             overlap=overlap,
             payload=payload,
             tenant=tenant,
+            expires=options.get("expires"),
         )
 
         def register(function: F) -> F:
@@ -314,7 +328,7 @@ class HandlerRegistry(Producer):
         """Return the handler of a task after checking its schedule, or None for a plain function."""
         if not isinstance(function, Task):
             return None
-        check_scheduled(function, payload, options)
+        check_scheduled(function, payload, {name: value for name, value in options.items() if name != "expires"})
         return function.name
 
     @contextlib.contextmanager

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
+from redrive.domain.job_options import Expiry
 from redrive.domain.policy import JOBS, Policy, ResolvedPolicy
 from redrive.domain.signals import Retry
 from redrive.domain.units import SECOND
@@ -204,7 +205,9 @@ class CleanupPolicies(ReportsWrongTypes):
     def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:
         """Build the delivery of an ``after_delete`` job."""
         app, spec = self._app, JobSpec(handler, payload, key, tenant)
-        return prepare_job(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
+        job = prepare_job(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
+        # The rows are gone, so an expired job would leave their files behind for good.
+        return job.with_options(job.options._replace(expires=Expiry())) if job.options and job.options.expires else job
 
     def _queue(self, partitions: Sequence[SweepPartition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""

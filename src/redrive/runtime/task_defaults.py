@@ -6,7 +6,13 @@ from datetime import timedelta
 from typing import Any, Final, TypedDict, cast
 
 from redrive.domain.filters import NamedTask
-from redrive.domain.job_options import RetryOn, callback_name, check_priority, check_retry_on
+from redrive.domain.job_options import (
+    RetryOn,
+    callback_name,
+    check_expires_duration,
+    check_priority,
+    check_retry_on,
+)
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import check_pool
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
@@ -35,12 +41,13 @@ class TaskDefaults(TypedDict, total=False):
     priority: int
     retry_on: RetryOn | None
     on_failure: NamedTask | str | None
+    expires: float | timedelta | str | None
 
 
 _FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate", "sensitive")
 _POLICY_OPTIONS: Final = ("policy", "max_attempts", "unknown")
 _BUILT_IN: Final[Mapping[str, Any]] = {
-    **dict.fromkeys(("timeout", "outcomes", "pool", "retry_on", "on_failure")),
+    **dict.fromkeys(("timeout", "outcomes", "pool", "expires", "retry_on", "on_failure")),
     **dict.fromkeys(_FLAGS, False),
     "priority": 2,
 }
@@ -67,6 +74,7 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
         ("pool", check_pool),
         ("retry_on", check_retry_on),
         ("on_failure", callback_name),
+        ("expires", check_expires_duration),
     ):
         if defaults.get(name) is not None:
             check(defaults[name])

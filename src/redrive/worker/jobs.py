@@ -22,9 +22,10 @@ from redrive.domain.failure import Failure
 from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import RetryOn, options_of
+from redrive.domain.job_options import RetryOn, earliest_expiry_of, options_of
 from redrive.domain.outcome import (
     DELIVERED,
+    EXPIRED,
     OWN_FAULT,
     SUCCESS,
     THROTTLED,
@@ -78,8 +79,10 @@ lazy from redrive.worker import checkpoints, text_log
 _log = logging.getLogger("redrive.jobs")
 _LEASE_GONE: Final = sentinel("_LEASE_GONE")
 _STOPPED: Final = sentinel("_STOPPED")
+_EXPIRED: Final = sentinel("_EXPIRED")
 RECHECK_AFTER_S: Final = 0.5
 """A job that waits this many seconds for a thread rechecks for pauses, so that a pause applies within a second."""
+_RECHECK_EXPIRY_AFTER_S: Final = 0.01
 
 WasClosed = Callable[[Lease], Awaitable[bool]]
 Stopped = Callable[[Lease], bool]
@@ -110,6 +113,7 @@ class HandlerOptions(TypedDict, total=False):
     pool: str | None
     priority: int
     retry_on: RetryOn | None
+    expires: float | timedelta | str | None
     on_failure: NamedTask | str | None
 
 
@@ -155,6 +159,9 @@ class JobHandler:
         retry_on: tuple[str, ...] | None = None,
         on_failure: str | None = None,
         peers: Mapping[str, JobHandler] = frozendict(),
+        expires_us: int | None = None,
+        expired: Stopped = lambda lease: False,
+        ledger_time: Callable[[], int] = lambda: 0,
     ) -> None:
         """Store a job function with its options and its callbacks to the ledger.
 
@@ -171,6 +178,9 @@ class JobHandler:
         """Returns whether the process that records the outcome prints the exception with the failure's line."""
         self.pool = pool
         self.priority = priority
+        self.expires_us = expires_us
+        self._expired = expired
+        self._ledger_time = ledger_time
         self._retry_on = retry_on
         """The names of the only exception classes to retry, or None for all."""
         self.on_failure = on_failure
@@ -258,6 +268,7 @@ class JobHandler:
             self.pool,
             self.priority,
             self.is_known_sensitive,
+            self.expires_us,
         )
 
     def timeout_of(self, lease: Lease) -> float | None:
@@ -280,6 +291,8 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return UNDECODABLE
+        if (lease.options is not None or self.expires_us) and await self.has_expired(lease):
+            return EXPIRED
         if (lease.options is not None or self.screens_all_jobs) and (refusal := await self.refusal(lease)) is not None:
             return refusal
         if is_final := lease.policy_version == self.no_retry_policy:
@@ -315,6 +328,19 @@ class JobHandler:
         except Undecodable:
             arguments = None
         return Failure(**fields, arguments=arguments)
+
+    def _may_have_expired(self, lease: Lease) -> bool:
+        """Return whether only the ledger can tell that a job may still start. This makes no query."""
+        if not self.enforces_timeouts or lease.generation or lease.fence != lease.deferrals + 1:
+            return False
+        if options_of(lease.options).expires is None:
+            return self.expires_us is not None  # its producer lacked the handler
+        earliest_at = earliest_expiry_of(lease.options)
+        return earliest_at is not None and earliest_at <= max(lease.started_at, self._ledger_time())
+
+    async def has_expired(self, lease: Lease) -> bool:
+        """Return whether a job has missed its ``expires``, and must not start."""
+        return self._may_have_expired(lease) and await to_daemon_thread(self._expired, lease)
 
     async def refusal(self, lease: Lease) -> Outcome | None:
         """Return the outcome of a job that :attr:`screen` stops, or that was paused during a slow check."""
@@ -394,6 +420,9 @@ class JobHandler:
                     return _LEASE_GONE, None
                 if time.monotonic() >= queued_at + RECHECK_AFTER_S and self.is_stopped(context._lease):
                     return _STOPPED, None
+                has_waited = time.monotonic() >= queued_at + _RECHECK_EXPIRY_AFTER_S
+                if has_waited and self._may_have_expired(context._lease) and self._expired(context._lease):
+                    return _EXPIRED, None
                 guard.start()
                 start_times.append(time.monotonic())
                 return scopes.call(children.call, self.function, context, payload), None
@@ -415,6 +444,8 @@ class JobHandler:
             return None
         if value is _STOPPED:
             return THROTTLED
+        if value is _EXPIRED:
+            return EXPIRED
         if exc is not None:
             return await self._outcome_of_error(context, exc) if start_times else self._defer_uncalled(context, exc)
         if value is not None:

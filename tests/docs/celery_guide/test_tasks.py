@@ -87,7 +87,6 @@ def test_an_object_needs_an_annotation(app, box, record):
 
 
 @row("Messages do not expire by default")
-@row("`expires=600`")
 def test_pending_job_expires_at_its_maximum_age(app, box, record, calls):
     short = record.using(policy=Policy(max_age="10m"))
     expired = [short.enqueue("short")]
@@ -354,16 +353,12 @@ def test_past_time_is_accepted_but_a_negative_delay_is_not(app, box, record, cal
 
 
 @row("`expires=600`")
-def test_task_that_checks_its_expiry_time_leaves_no_dead_letter(app, box):
-    @app.task
-    def notify(expires: datetime):
-        if box.clock.now > expires:
-            raise NoOp
-
-    job = notify.enqueue(box.clock.now + timedelta(minutes=10))
+def test_expired_job_leaves_no_dead_letter(app, box, record, calls):
+    job = record.using(expires=600).enqueue("late")
+    record.using(expires=600, delay="5m").enqueue("delayed")
     box.clock.advance("11m")
     box.drain()
-    assert state(app, job) == "no_op"
+    assert (calls, state(app, job)) == (["delayed"], "no_op")
 
 
 @row("`task.apply()`, `task(x)`")

@@ -9,9 +9,12 @@ from typing import get_args
 
 from tests.docs.combinations.scenario import POLICY, SUBJECT
 
+from redrive.domain.job_options import options_of
 from redrive.domain.pending import IfPending
 from redrive.domain.sensitive import is_encrypted
 from redrive.domain.units import MINUTE
+from redrive.ledger.queries.timeline import resolve_seq
+from redrive.ledger.tables.pools import stored_options
 
 
 class Option:
@@ -98,6 +101,13 @@ class Delay(Option):
 class DueTime(Delay):
     def configure(self, scenario):
         scenario.configure(at=scenario.clock.now + timedelta(minutes=10))
+
+
+class Expires(Option):
+    def applies(self, scenario):
+        delivery = scenario.run.delivery
+        options = scenario.app.ledger.read_sync(lambda tx: stored_options(tx, resolve_seq(tx, delivery)))
+        return scenario.view.generation == 0 and options_of(options).expires.after_us is not None
 
 
 class Key(Option):
@@ -201,6 +211,7 @@ OPTIONS = {
     "retry_on": [RetryOn(retry_on=[ConnectionError])],
     "on_failure": [OnFailure(on_failure="cleanup")],
     "sensitive": [Sensitive(sensitive=True)],
+    "expires": [Expires(expires="30d")],
     "priority": [Option(priority=0)],
     "policy": [RetryPolicy(policy=replace(POLICY, max_attempts=7))],
     "destination": [Option(destination="crm")],

@@ -5,6 +5,7 @@ import inspect
 import json
 from annotationlib import Format, get_annotations
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import urllib3
@@ -131,3 +132,22 @@ def test_a_null_key_is_refused_instead_of_skipping_deduplication(ways):
     for enqueue in functions.values():
         with pytest.raises(InvalidInput, match="key"):
             enqueue(key=None)
+
+
+@pytest.mark.slow
+def test_every_way_sets_the_expiry(ways):
+    app, functions = ways
+
+    def next_step(delivery):
+        return app.insight.explain(delivery).next_step
+
+    time = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
+    for name, enqueue in functions.items():
+        assert "expires unless" in next_step(enqueue(expires="1h")), name
+        for expires in (time, time - timedelta(days=2)):
+            value = expires.isoformat() if name in ("api", "cli") else expires
+            if expires == time:
+                assert f"{time:%Y-%m-%d}" in next_step(enqueue(expires=value)), name
+            elif name != "cli":
+                with pytest.raises(InvalidInput):
+                    enqueue(expires=value)

@@ -19,6 +19,7 @@ from redrive.cli.values import (
     read_payload,
 )
 from redrive.domain.identity import UNIQUE
+from redrive.domain.instants import read_expires
 from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.key_json import read_key
 from redrive.domain.ordering import OnDead
@@ -160,6 +161,14 @@ def enqueue(
             "--retry-on", help="Retry only this exception class, such as ConnectionError; repeatable", metavar="CLASS"
         ),
     ] = None,
+    expires: Annotated[
+        str | None,
+        typer.Option(
+            "--expires",
+            help="Drop the job unless it starts by this time, or this long after it is due, such as 20s",
+            metavar="TIME",
+        ),
+    ] = None,
     metadata: Annotated[
         str | None,
         typer.Option("--metadata", help="JSON object of up to 4 KiB for middleware and the handler", metavar="JSON"),
@@ -208,6 +217,7 @@ def enqueue(
             pool=pool,
             timeout=timeout,
             retry_on=retry_on or None,
+            expires=None if expires is None else read_expires(expires),
             metadata=None if metadata is None else _parse_metadata(metadata),
             on_failure=on_failure,
             sensitive=sensitive,

@@ -126,6 +126,8 @@ def run_badge(one: OccurrenceView) -> Badge:
     A run whose delivery has been purged is shown as complete.
     """
     if one.decision == "run":
+        if one.is_expired:
+            return Badge("noop", "warn", "expired")
         return _OUTCOME_BADGES.get(one.disposition or "delivered", _OUTCOME_BADGES["delivered"])
     return _DECISION_BADGES.get(one.decision, _DECISION_BADGES["edited"])
 
@@ -220,7 +222,8 @@ def _schedule_row(
 ) -> ScheduleRow:
     """Build a schedule's table row: its recent runs, last complete run and policy for missed runs."""
     unfinished = _unfinished_sweeps(visit, rules)
-    success_times = (run.due_at for run in history[:_RECENT_RUNS] if run.disposition in ("delivered", "no_op"))
+    unexpired = (run for run in history[:_RECENT_RUNS] if not run.is_expired)
+    success_times = (run.due_at for run in unexpired if run.disposition in ("delivered", "no_op"))
     complete_at = next((due_at for due_at in success_times if due_at not in unfinished), None)
     catch_up_text = None
     if rules is not None:

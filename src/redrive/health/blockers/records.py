@@ -25,6 +25,8 @@ class BlockerCode(enum.StrEnum):
     """Work could continue, but its wake-up was lost and no worker has repaired that yet."""
     NOT_STARTING = "not_starting"
     """Due work does not start, and no other blocker explains it."""
+    EXPIRING = "expiring"
+    """A handler's jobs keep expiring, and none of them runs."""
     SCHEDULE_STUCK = "schedule_stuck"
     """A schedule is overdue, cannot enqueue its run, or has dropped its latest one."""
     REPLAY_HALTED = "replay_halted"

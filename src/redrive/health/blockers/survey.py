@@ -50,7 +50,7 @@ from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
 from redrive.ledger.maintenance.queue_stops import read_stops
 from redrive.ledger.records import NONE, Count
-from redrive.ledger.statements import ALL_ROWS, prefer_index_scans
+from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats import backlog, duties, load, replays, throttled, unsent
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -65,6 +65,7 @@ _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
 """Number of unusable destinations, and of tenants, that are looked up beside the sample of a large backlog."""
 _MAX_PER_TENANT: Final = 100
+_MIN_EXPIRED: Final = 3
 _MIN_QUEUE_STOP_US: Final = {
     "failing": STALLED_US,
     "no_worker": STALLED_US,
@@ -127,6 +128,8 @@ def survey_health(
             survey.add_unsent_jobs()
         if sources.has_halted_replays:
             survey.add_halted_replays()
+        if sources.has_expiry_streaks and tenant is None:
+            survey.add_expiring_jobs()
         survey.add_worker_findings(sources)
         survey.add_unreachable_batches()
         survey.add_overloads()
@@ -408,6 +411,16 @@ class _Survey:
     def add_overdue_schedules(self) -> None:
         for cause, previous_run in find_overdue_schedules(self._tx, self._now, self._tenant):
             self.blockers.add(cause, NONE, previous_run)
+
+    def add_expiring_jobs(self) -> None:
+        """Add the handlers whose jobs keep expiring. That is deliberate during a pause."""
+        for handler, size, first_at, last_at, gap_us in self._tx.rows(sql("expiry_streaks")):
+            is_lasting = size >= _MIN_EXPIRED and last_at - first_at >= OVERDUE_US
+            if is_lasting and self._now - last_at < max(HOUR, 2 * gap_us) and handler not in self._ignored_handlers:
+                is_paused = not self._finder.pauses.keys().isdisjoint((_EVERYTHING, Gate(GateKind.HANDLER, handler)))
+                scope, describe = CauseScope("handler", handler), partial(wording.expiring, handler, size)
+                cause = Cause(BlockerCode.EXPIRING, WARNING if is_paused else INCIDENT, scope, first_at, describe)
+                self.blockers.add(cause, NONE)
 
     def add_unsent_events(self) -> None:
         """Add the destinations that events named in vain. A removal or a customer's subscriptions are deliberate."""

@@ -335,6 +335,14 @@ def unsent(events: UnsentEvents) -> Wording:
     return Wording(summary, "subscribe it to the type, then backfill them", command)
 
 
+def expiring(handler: str, size: int) -> Wording:
+    return Wording(
+        f"the last {plural(size, 'job')} of handler {handler} expired before they started",
+        "check that a worker runs the handler and keeps up, or lengthen its expires; see the expired jobs",
+        f"redrive delivery list --handler {shlex.quote(handler)} --state no_op",
+    )
+
+
 def unsent_jobs(jobs: UnsentJobs) -> Wording:
     return Wording(
         f"the {jobs.event_type} events without a destination were not sent, "

@@ -15,7 +15,15 @@ from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.filters import NamedTask
 from redrive.domain.handlers import QUEUE_PREFIX, SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
+from redrive.domain.job_options import (
+    DEFAULT_PRIORITY,
+    NO_OPTIONS,
+    Expiry,
+    RetryOn,
+    UnsetPriority,
+    check_expires,
+    check_options,
+)
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
@@ -67,6 +75,7 @@ class EnqueueOptions(TypedDict, total=False):
     retry_on: RetryOn | None
     metadata: Mapping[str, Any] | None
     on_failure: NamedTask | str | None
+    expires: float | timedelta | str | datetime | None
     sensitive: bool
 
 
@@ -104,6 +113,8 @@ class JobSpec:
         metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
         on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
             the handler's.
+        expires: End the job as ``no_op`` unless it starts by this timezone-aware time, or within this duration of
+            its due time, such as ``"20s"``. Defaults to the handler's.
         sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
             succeeds or is cancelled. False does not override a sensitive handler.
     """
@@ -129,6 +140,7 @@ class JobSpec:
     retry_on: RetryOn | None = field(default=None, kw_only=True)
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
     on_failure: NamedTask | str | None = field(default=None, kw_only=True)
+    expires: float | timedelta | str | datetime | None = field(default=None, kw_only=True)
     sensitive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
@@ -198,6 +210,11 @@ def prepare_job(
         possible_ids=possible_ids,
     )
     delivery = _apply_options(spec, known, delivery)
+    if spec.expires is not None:
+        due_at = clock() + delivery.delay_us if delivery.available_at is None else delivery.available_at
+        delivery = _with_expiry(delivery, check_expires(spec.expires, due_at))
+    elif known is not None and known.expires_us is not None:
+        delivery = _with_expiry(delivery, Expiry(known.expires_us))
     if spec.sensitive is not False or (known is not None and known.is_sensitive):
         return _encrypted(spec, known, delivery, encrypt)
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.
@@ -214,6 +231,10 @@ def _encrypted(
     encrypt = encrypt if known is None else known.encrypt
     assert encrypt is not None
     return encrypt(delivery)
+
+
+def _with_expiry(delivery: NewDelivery, expiry: Expiry) -> NewDelivery:
+    return delivery.with_options((delivery.options or NO_OPTIONS)._replace(expires=expiry))
 
 
 def _check_handler(name: str, known: JobHandler | None, allow_unknown: bool) -> None:
@@ -279,9 +300,9 @@ def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
     at = format_due_time(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
-    return JobSpec(
-        schedule.handler, payload, key, schedule.tenant, destination=policy if isinstance(policy, str) else ""
-    )
+    destination = policy if isinstance(policy, str) else ""
+    expires = None if schedule.expires_us is None else timedelta(microseconds=schedule.expires_us)
+    return JobSpec(schedule.handler, payload, key, schedule.tenant, destination=destination, expires=expires)
 
 
 def with_schedule_lock(spec: JobSpec, schedule: Schedule) -> JobSpec:

@@ -64,6 +64,7 @@ class SubmitMixin(ReportsWrongTypes):
         retry_on: RetryOn | None = None,
         metadata: Mapping[str, Any] | None = None,
         on_failure: NamedTask | str | None = None,
+        expires: float | timedelta | str | datetime | None = None,
         sensitive: bool = False,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
@@ -104,6 +105,8 @@ class SubmitMixin(ReportsWrongTypes):
             metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
             on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
                 the handler's.
+            expires: End the job as ``no_op`` unless it starts by this timezone-aware time, or within this duration of
+                its due time, such as ``"20s"``. Defaults to the handler's.
             sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
                 succeeds or is cancelled. False does not override a sensitive handler.
 
@@ -139,6 +142,7 @@ class SubmitMixin(ReportsWrongTypes):
             retry_on=retry_on,
             metadata=metadata,
             on_failure=on_failure,
+            expires=expires,
             sensitive=sensitive,
         )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]

@@ -5,7 +5,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import SWEEP, WEBHOOK
+from redrive.domain.job_options import check_expires_duration
 from redrive.domain.options import Option, errors_at, one_of, optional, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.quantities import duration_amounts
@@ -60,6 +61,11 @@ OPTIONS: Final = {
         Overlap.BUFFER_ONE,
     ),
     "jitter": Option(duration_us, "Maximum delay added to each run.", 0),
+    "expires": Option(
+        optional(check_expires_duration),
+        "Time after which a run that has not started [expires](../jobs/tasks.md#expiry).",
+        default_text="the handler's",
+    ),
 }
 
 
@@ -116,6 +122,8 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         )
     if not values["window"] and values["catch_up"] is not CatchUp.SKIP:
         raise InvalidInput("a window of 0 skips every run", param="window", hint='omit it, or use catch_up="skip"')
+    if values["expires"] is not None and _choose_handler(name, values) in (WEBHOOK, SWEEP):
+        raise InvalidInput("expires applies only to jobs, not to events or sweeps", param="expires", hint="remove it")
     timing = _read_cron(cron, timezone) if every is None else Every(every)
     if isinstance(timing, Cron):
         for warning in timing.warnings():
@@ -126,6 +134,7 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         _choose_handler(name, values),
         window_us=values["window"],
         jitter_us=values["jitter"],
+        expires_us=values["expires"],
         **{
             key: values[key]
             for key in ("payload", "tenant", "catch_up", "overlap", "event_type", "destination", "version")

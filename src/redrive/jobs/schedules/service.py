@@ -12,6 +12,7 @@ from redrive.domain.actor import Role, can_access, has_limited_scope, require_pe
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import SWEEP, SWEEPS
 from redrive.domain.identity import to_text
+from redrive.domain.outcome import Category
 from redrive.domain.schedule import (
     MAX_START_DELAY,
     MAX_WAIT,
@@ -58,6 +59,8 @@ class OccurrenceView(Record):
     delivery: str | None
     disposition: str | None
     """The delivery's state. Like ``delivery``, it is None if there was no run or ledger retention deleted it."""
+    is_expired: bool = False
+    """Whether the run ended as ``no_op`` because it had not started by its ``expires``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -526,4 +529,5 @@ def _occurrence_view(name: str, occurrence: Occurrence) -> OccurrenceView:
         actor=occurrence.actor,
         delivery=None if occurrence.delivery_id is None else to_text("dlv", occurrence.delivery_id),
         disposition=None if occurrence.disposition is None else Disposition(occurrence.disposition).label,
+        is_expired=occurrence.category == Category.EXPIRED,
     )

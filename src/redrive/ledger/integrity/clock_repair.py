@@ -24,6 +24,7 @@ _SET_BACK: Final = (
     "queue_stops_set_back",
     "job_deaths_set_back",
     "services_set_back",
+    "expiries_set_back",
     "workers_set_back",
     "deployments_set_back",
     "limit_scopes_set_back",

@@ -10,7 +10,14 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.decide import MIN_DEFERRAL
-from redrive.domain.delivery import AFTER_SUCCESS, MAX_RECORDED_DUPLICATES, Disposition, HoldReason, Lane
+from redrive.domain.delivery import (
+    AFTER_SUCCESS,
+    EXPIRED_UNSTARTED,
+    MAX_RECORDED_DUPLICATES,
+    Disposition,
+    HoldReason,
+    Lane,
+)
 from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_effect, stopped_at_checkpoint
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Category, Flag, OutcomeKind
@@ -31,6 +38,7 @@ from redrive.ledger.tables.history import (
 _FINAL_STATES: Final = {
     "late_delivered": Disposition.DELIVERED,
     "late_no_op": Disposition.NO_OP,
+    EXPIRED_UNSTARTED: Disposition.NO_OP,
     "cancelled": Disposition.CANCELLED,
     "expired": Disposition.DEAD,
     "imported": Disposition.DEAD,
@@ -282,6 +290,8 @@ class ConsistencyRules:
             final_state = _FINAL_STATES.get(transition.kind)
             if final_state is None:
                 continue
+            if transition.kind == EXPIRED_UNSTARTED and (self.last or transition.at < (transition.amount or 0)):
+                yield RuleViolation("terminal", "the job expired after an attempt, or before its expiry time")
             later_attempts = [
                 attempt
                 for attempt in self.by_generation.get(transition.generation, ())
@@ -388,7 +398,7 @@ class ConsistencyRules:
         for transition in self.history.transitions:
             if (
                 transition.kind in _DEFERRALS
-                or transition.kind in ("expired", "imported")
+                or transition.kind in ("expired", EXPIRED_UNSTARTED, "imported")
                 or transition.kind.startswith("late_")
             ):
                 candidates.append((transition.fence, transition.transition, transition.category or ""))

@@ -42,7 +42,7 @@ from redrive.domain.outcome import (
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
-from redrive.ledger.lifecycle import deadlines, halt, holds
+from redrive.ledger.lifecycle import deadlines, expiry, halt, holds
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.lifecycle.failure_callbacks import enqueue_callback
@@ -52,6 +52,7 @@ from redrive.ledger.limits import adaptive_rate, limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.pools import expiry_time
 from redrive.ledger.tables.stacks import store_stack
 from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
@@ -156,6 +157,9 @@ def close_one(
             # The delivery was claimed before its deadline had been extended for a pause.
             retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
             decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
+        is_aged = decision.entry is EntryKind.DEFERRAL and decision.cause is DeadLetterCause.AGE_EXHAUSTED
+        if is_aged and expiry_time(tx, c.seq) is not None:  # expires replaces max_age until the job starts
+            decision = replace(decision, disposition=Disposition.WAITING, cause=None)
         replay = _replay_to_withdraw_to(tx, c.seq, row, decision)
         # Its replay has stopped or it expired before any attempt, so reopen its previous dead letter.
         if replay is not None:
@@ -166,6 +170,8 @@ def close_one(
         _apply_decision(tx, now, worker, c, row, decision, policy)
         if extension_us and decision.disposition is Disposition.WAITING:
             deadlines.extend_deadline(tx, now, c.seq, extension_us)
+        if c.outcome.category is Category.EXPIRED and decision.disposition is Disposition.WAITING:
+            expiry.expire_or_keep(tx, now, c.seq)
         return CompletionStatus.APPLIED
     return _handle_late_outcome(tx, now, c, row)
 

@@ -21,7 +21,7 @@ from redrive.domain.delivery import (
     ReasonCode,
 )
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import NO_OPTIONS, options_of
+from redrive.domain.job_options import NO_OPTIONS, early_expiry_error, options_of
 from redrive.domain.limits import paused_us
 from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming, changed_payload_error
@@ -129,6 +129,10 @@ class _Merger:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
+            expires = (item.options or NO_OPTIONS).over(options_of(pending.options)).expires
+            is_timed = merge.mode is not MergeMode.KEEP and not pending.attempted
+            if is_timed and expires and expires.at is not None and expires.at <= timing.due_at:
+                raise early_expiry_error()
             if merge.mode is not MergeMode.KEEP and self._changes(pending, item):
                 result = self._replace(Succession.REPLACEMENT, pending, item, timing, now)
             elif pending.fence and bytes(pending.payload_hash) == item.payload_hash:
@@ -186,6 +190,7 @@ class _Merger:
             can_merge = job.disposition == Disposition.WAITING and not is_expiring
             if (
                 can_merge
+                and not self._expires_soon(job, now)
                 and not self._is_incomparable_retry(job, item)
                 and self.tx.rows(sql("pending_job_lock"), (job.seq,))
             ):
@@ -193,6 +198,11 @@ class _Merger:
                     self.tx.run(sql("order_settle"), (job.seq, now))
                 return self._read_job(job.seq)
         return None
+
+    def _expires_soon(self, job: _PendingJob, now: int) -> bool:
+        """Return whether a job is in the last quarter of its ``expires``, so that new work could expire with it."""
+        rows = self.tx.rows(sql("job_expiry"), (job.seq,)) if options_of(job.options).expires else ()
+        return any(at is not None and at - now <= (at - due_at) // 4 for at, due_at in rows)
 
     def _is_incomparable_retry(self, job: _PendingJob, item: NewDelivery) -> bool:
         """Return whether ``keep`` meets an attempted legacy job with another hash, which needs a new job beside it.

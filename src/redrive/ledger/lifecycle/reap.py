@@ -16,7 +16,7 @@ from redrive.domain.handlers import executor_of, runs_user_code
 from redrive.domain.outcome import DRAIN_EXCEEDED, WORKER_LOST, Category, Outcome
 from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
-from redrive.ledger.lifecycle import deadlines, halt
+from redrive.ledger.lifecycle import deadlines, expiry, halt
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.lifecycle.close import (
     StateRow,
@@ -64,7 +64,9 @@ def reap(
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
         seq, envelope_version, hold = waiting
-        if (is_aging_stopped or hold) and deadlines.credit_paused_time(tx, now, seq):
+        if expiry.expire_or_keep(tx, now, seq) or (
+            (is_aging_stopped or hold) and deadlines.credit_paused_time(tx, now, seq)
+        ):
             extended_count += 1
             return
         expire(tx, now, seq, lambda row: _unattempted_category(row, envelope_version, handlers, known))
@@ -76,10 +78,11 @@ def reap(
         cutoff = tx.rows(sql("worker_there"), (cutoff,))[0][0] or 0
     lease_count = _process_expired(tx, sql("reap_leases"), cutoff, limit, reap_lost)
     aged_count = _process_expired(tx, sql("reap_ages"), now, limit, expire_aged)
+    checked_count, expired_count = expiry.run_checks(tx, now, limit)
     return ReapResult(
         lease_count,
-        aged_count - extended_count,
-        more=limit in (lease_count, aged_count),
+        aged_count - extended_count + expired_count,
+        more=limit in (lease_count, aged_count, checked_count),
         lost=targets(WORKER_LOST),
         interrupted=targets(DRAIN_EXCEEDED),
         attempts=tuple(attempts),

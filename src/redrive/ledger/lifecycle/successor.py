@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, HoldReason, NewDelivery
-from redrive.domain.job_options import NO_OPTIONS, JobOptions, options_of
+from redrive.domain.job_options import NO_OPTIONS, Expiry, JobOptions, options_of
 from redrive.domain.ordering import Ordering
 from redrive.ledger.lifecycle.enrolment import load_ordering
 from redrive.ledger.lifecycle.turns import revoke_overtaken
@@ -116,6 +116,8 @@ def _inherit[Draft: (NewDelivery, EventToInsert)](kind: Succession, predecessor:
     draft = draft._replace(ordering=choose("lock_and_sequence", draft.ordering, ordering))
     if isinstance(draft, EventToInsert):
         return draft
+    if kind is Succession.CORRECTION and (predecessor.options.expires or (draft.options or NO_OPTIONS).expires):
+        predecessor = predecessor._replace(options=predecessor.options._replace(expires=Expiry()))  # like a replay
     options = zip(draft.options or NO_OPTIONS, predecessor.options, strict=True)
     budget = choose("attempts_and_age", draft.budget, predecessor.budget)
     return draft.with_options(JobOptions._make(choose("pool_and_options", *pair) for pair in options))._replace(

@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 from redrive.domain import identity
 from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
+from redrive.domain.job_options import early_expiry_error
 from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
@@ -148,6 +149,8 @@ def merge_error(rejection: CallRejected, items: Sequence[NewDelivery]) -> Redriv
     """Build the error for a rejected request that merges jobs."""
     if rejection.reason == "past_deadline":
         return past_deadline_error()
+    if rejection.reason == "early_expiry":
+        return early_expiry_error()
     if rejection.reason == "refused" and (refusal := parse_rejection(rejection.details["limit"])):
         return queue_full_error(refusal, "enqueued")
     item = items[rejection.details["position"] - 1]

@@ -7,7 +7,7 @@ its ``generation``. A replay adds a generation and leaves earlier ones unchanged
 from collections import Counter
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.delivery import Disposition, ReasonCode
+from redrive.domain.delivery import EXPIRED_UNSTARTED, Disposition, ReasonCode
 from redrive.domain.effect import ambiguity_of
 from redrive.domain.handlers import has_registered_destinations, is_http_job
 from redrive.domain.identity import from_text, to_text
@@ -467,7 +467,7 @@ class _Timeline:
             events.append((attempt.started_at, 1, False))
             events.append((attempt.ended_at, 2, attempt.next_at is not None))
         events += [(dead_letter[6], 3, False) for dead_letter in self.dead]
-        final_kinds = ("cancelled", "withdrawn")
+        final_kinds = ("cancelled", "withdrawn", EXPIRED_UNSTARTED)
         events += [
             (row.at, 3, False) for row in self.transitions if row.kind in final_kinds or row.kind.startswith("late_")
         ]
@@ -590,6 +590,8 @@ def _transition_text(transition: _Transition) -> str:
         return template.format(category=category, reason=reason, by_actor=by_actor, reason_text=reason_text)
     if kind == "rescheduled":
         return f"next attempt moved to {format_iso(transition.amount)}{by_actor}{reason_text}"
+    if kind == EXPIRED_UNSTARTED:
+        return f"expired: it had not started by {format_iso(transition.amount)}"
     if kind == "age_extended":
         cause = "the later start" if category else "time spent paused, held or disabled"
         return f"deadline extended by {format_span(transition.amount)} for {cause}"

@@ -173,13 +173,14 @@ WHERE h.handler = $1::text
 -- name: handler_set
 -- Store the handler settings needed to enqueue from plain SQL or another application.
 -- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now $7 on_failure $8 pool $9 priority
--- $10 is_sensitive
-INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at, on_failure,
-                              pool, priority, is_sensitive)
+-- $10 is_sensitive $11 expires
+INSERT INTO {schema}.handler AS h (handler, envelope_version, policy_version, max_attempts, max_age, updated_at, on_failure,
+                                   pool, priority, is_sensitive, expires_us, expires_since)
 VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint, $7::text, $8::text, $9::smallint,
-        $10::smallint)
+        $10::smallint, $11::bigint, $6::bigint)
 ON CONFLICT (handler) DO UPDATE
 SET envelope_version = excluded.envelope_version, policy_version = excluded.policy_version,
     max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at,
     on_failure = excluded.on_failure, pool = excluded.pool, priority = excluded.priority,
-    is_sensitive = excluded.is_sensitive
+    is_sensitive = excluded.is_sensitive, expires_us = excluded.expires_us,
+    expires_since = CASE WHEN h.expires_us IS NULL THEN excluded.expires_since ELSE h.expires_since END

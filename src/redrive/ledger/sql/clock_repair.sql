@@ -21,5 +21,8 @@ UPDATE queue_stop SET seen_at = ?1 WHERE seen_at > ?1
 -- name: job_deaths_set_back (sqlite)
 UPDATE dead_job_feed SET subscribed_at = min(subscribed_at, ?1), announced_until = min(announced_until, ?1)
 
+-- name: expiries_set_back (sqlite)
+UPDATE handler_expiry SET first_at = min(first_at, ?1), last_at = min(last_at, ?1)
+
 -- name: services_set_back (sqlite)
 UPDATE services_in_use SET seen_at = ?1 WHERE seen_at > ?1

@@ -185,6 +185,7 @@ DROP TABLE IF EXISTS queue_stop;
 DROP TABLE IF EXISTS stream_start;
 DROP TABLE IF EXISTS dead_job_feed;
 DROP TABLE IF EXISTS services_in_use;
+DROP TABLE IF EXISTS handler_expiry;
 DROP TABLE IF EXISTS gate;
 DROP TABLE IF EXISTS permit;
 DROP TABLE IF EXISTS pause;

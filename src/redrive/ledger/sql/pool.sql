@@ -9,10 +9,16 @@ WITH accepted AS MATERIALIZED (
                        $8::bytea, $9::text::int[], {schema}.unstored_policies($10::text), $11::text, $12::text,
                        $13::int, $14::boolean)
 ), stored AS (
-  INSERT INTO {schema}.job_options (seq, pool, options)
-  SELECT a.seq, a.given ->> 0, a.given ->> 1
+  INSERT INTO {schema}.job_options (seq, pool, options, expiry_check_at)
+  SELECT a.seq, a.given ->> 0,
+         CASE WHEN e.at IS NULL THEN a.given ->> 1
+              ELSE ((a.given ->> 1)::jsonb || jsonb_build_object('earliest_expiry', e.at))::text END, e.at
   FROM (SELECT seq, (SELECT $15::text::jsonb) -> (ord - 1) AS given FROM accepted
         WHERE decided = 'created' AND seq > 0 OFFSET 0) a
+  LEFT JOIN LATERAL (
+    SELECT coalesce(((a.given ->> 1)::json #>> '{expires,1}')::bigint,
+                    ((a.given ->> 1)::json #>> '{expires,0}')::bigint + {schema}.clock_us())
+    WHERE strpos(a.given ->> 1, '"expires"') > 0 OFFSET 0) e (at) ON true
   WHERE a.given <> 'null'
   ON CONFLICT (seq) DO NOTHING
 )
@@ -20,7 +26,10 @@ SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.di
 FROM accepted ORDER BY ord
 
 -- name: job_options_insert (sqlite)
-INSERT INTO job_options (seq, pool, options) VALUES (?1, ?2, ?3)
+INSERT INTO job_options (seq, pool, options, expiry_check_at)
+SELECT ?1, ?2, iif(at IS NULL, ?3, json_set(?3, '$.earliest_expiry', at)), at
+FROM (SELECT iif(instr(?3, '"expires"'), coalesce(?3 ->> '$.expires[1]', (?3 ->> '$.expires[0]') + now), NULL) AS at
+      FROM ledger_time)
 
 -- name: job_options_find
 SELECT options FROM {schema}.job_options WHERE seq = $1::bigint

@@ -4,6 +4,7 @@
 -- Whether any lease or waiting delivery has expired. ?1 now
 SELECT EXISTS (SELECT 1 FROM delivery_state WHERE disposition = 1 AND leased_until <= ?1)
     OR EXISTS (SELECT 1 FROM delivery_state WHERE disposition <= 1 AND deadline_at <= ?1 AND disposition = 0)
+    OR EXISTS (SELECT 1 FROM job_options WHERE expiry_check_at <= ?1)
 
 -- name: reap_leases (postgres)
 -- Expired leases. $1 expired by $2 limit $3 offset

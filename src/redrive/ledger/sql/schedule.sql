@@ -105,7 +105,8 @@ UPDATE {schema}.job_schedule SET paused_at = $2::bigint, paused_by = $3::text, p
 -- $4 limit
 SELECT o.due_at, o.decision, o.decided_at, o.actor,
        (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = o.seq),
-       (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = o.seq)
+       (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = o.seq),
+       (SELECT s.last_category FROM {schema}.delivery_state s WHERE s.seq = o.seq)
 FROM {schema}.job_occurrence o
 WHERE o.schedule = $1::text AND o.due_at < $2::bigint AND ($3::text IS NULL OR o.decision = $3::text)
 ORDER BY o.due_at DESC LIMIT $4::bigint

@@ -45,11 +45,13 @@ SELECT j.handler, j.tenant, coalesce(
   (SELECT seq FROM (SELECT seq, handler FROM {schema}.delivery
                     WHERE (tenant, seq) > (j.tenant, j.seq) AND (tenant, seq) < (j.tenant, 9223372036854775807)
                     ORDER BY tenant, seq LIMIT $2::bigint) AS d
-   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
+   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s
+                                  WHERE s.seq = d.seq AND s.last_category <> 'expired') IN (2, 3) LIMIT 1),
   (SELECT seq FROM (SELECT seq, handler FROM {schema}.delivery
                     WHERE (tenant, seq) > (j.tenant, -1) AND (tenant, seq) < (j.tenant, j.seq)
                     ORDER BY tenant DESC, seq DESC LIMIT $2::bigint) AS d
-   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1))
+   WHERE handler = j.handler AND (SELECT disposition FROM {schema}.delivery_state s
+                                  WHERE s.seq = d.seq AND s.last_category <> 'expired') IN (2, 3) LIMIT 1))
 FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, (value ->> 2)::bigint AS seq
       FROM json_array_elements($1::text::json) OFFSET 0) AS j
 
@@ -57,10 +59,12 @@ FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, (value ->> 2)::bigin
 SELECT j.handler, j.tenant, coalesce(
   (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
                     WHERE tenant = j.tenant AND seq > j.seq ORDER BY seq LIMIT ?2) AS d
-   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1),
+   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s
+                                  WHERE s.seq = d.seq AND s.last_category <> 'expired') IN (2, 3) LIMIT 1),
   (SELECT seq FROM (SELECT seq, handler FROM delivery INDEXED BY delivery_by_tenant
                     WHERE tenant = j.tenant AND seq < j.seq ORDER BY seq DESC LIMIT ?2) AS d
-   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s WHERE s.seq = d.seq) IN (2, 3) LIMIT 1))
+   WHERE handler = j.handler AND (SELECT disposition FROM delivery_state s
+                                  WHERE s.seq = d.seq AND s.last_category <> 'expired') IN (2, 3) LIMIT 1))
 FROM (SELECT value ->> 0 AS handler, value ->> 1 AS tenant, value ->> 2 AS seq FROM json_each(?1)) AS j
 
 -- name: surge_destination_results (postgres)

@@ -110,7 +110,8 @@ WHERE tenant = $1::text AND schedule = $2::text AND due_at >= $3::bigint ORDER B
 -- $1 tenant $2 schedule $3 before $4 decision, or null for any $5 limit
 SELECT o.due_at, o.decision, o.decided_at, NULL,
        (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = o.seq),
-       (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = o.seq)
+       (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = o.seq),
+       (SELECT s.last_category FROM {schema}.delivery_state s WHERE s.seq = o.seq)
 FROM {schema}.tenant_occurrence o
 WHERE o.tenant = $1::text AND o.schedule = $2::text AND o.due_at < $3::bigint
   AND ($4::text IS NULL OR o.decision = $4::text)

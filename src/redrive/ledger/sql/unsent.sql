@@ -3,7 +3,7 @@
 -- name: unsent_possible
 -- Whether there is any schedule, whether any event since a time named a destination in vain, whether any of a type
 -- that jobs use had no recipient, whether any replay is halted, or running, and whether workers have recorded any queue
--- stop, sweep problem, or overdue erasure. $1 that time
+-- stop, sweep problem, overdue erasure or streak of expired jobs. $1 that time
 SELECT (SELECT min(handler) FROM {schema}.tenant_schedule) IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.job_schedule),
        coalesce((SELECT max(accepted_at) FROM {schema}.event WHERE fan_out = 0 AND destination IS NOT NULL), 0) >= $1::bigint,
        EXISTS (SELECT 1 FROM {schema}.event_type_use u
@@ -13,7 +13,8 @@ SELECT (SELECT min(handler) FROM {schema}.tenant_schedule) IS NOT NULL OR EXISTS
        EXISTS (SELECT 1 FROM {schema}.redrive WHERE state = 'releasing'),
        EXISTS (SELECT 1 FROM {schema}.queue_stop),
        EXISTS (SELECT 1 FROM {schema}.sweep_problem),
-       EXISTS (SELECT 1 FROM {schema}.overdue_erasure)
+       EXISTS (SELECT 1 FROM {schema}.overdue_erasure),
+       EXISTS (SELECT 1 FROM {schema}.handler_expiry WHERE last_at > first_at)
 
 -- name: unsent_events
 -- The newest events that named a destination and still have no delivery, as unsent.UnsentEvents.

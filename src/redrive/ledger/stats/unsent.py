@@ -51,6 +51,7 @@ class UnsentSources(NamedTuple):
     has_queue_stops: bool
     has_sweep_problems: bool
     has_overdue_erasures: bool
+    has_expiry_streaks: bool
 
 
 def find_sources(tx: Tx, now: int) -> UnsentSources:

@@ -22,9 +22,8 @@ def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
         policy = handler.policy
         tx.run(sql("policy_insert"), (policy.version, policy.spec()))
         row = (handler.handler, handler.envelope_version, policy.version, policy.max_attempts, policy.max_age, now)
-        tx.run(
-            sql("handler_set"), (*row, handler.on_failure, handler.pool, handler.priority, int(handler.is_sensitive))
-        )
+        options = (handler.on_failure, handler.pool, handler.priority, int(handler.is_sensitive), handler.expires_us)
+        tx.run(sql("handler_set"), (*row, *options))
 
 
 def find_registration(tx: Tx, handler: str) -> HandlerRegistration:

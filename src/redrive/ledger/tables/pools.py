@@ -52,6 +52,11 @@ def stored_options(tx: Tx, seq: int) -> str | None:
     return next((options for (options,) in tx.rows(sql("job_options_find"), (seq,))), None)
 
 
+def expiry_time(tx: Tx, seq: int) -> int | None:
+    """Return when a job expires, or None if it has no ``expires``, has started or has ended."""
+    return next((expires_at for expires_at, _ in tx.rows(sql("job_expiry"), (seq,))), None)
+
+
 def pool_of(tx: Tx, seq: int) -> str | None:
     """Return a job's pool, or None for the default pool."""
     return next((pool for (pool,) in tx.rows(sql("job_pool"), (seq,))), None)

@@ -66,6 +66,7 @@ class Occurrence(NamedTuple):
     """The operator who requested the run, if any."""
     delivery_id: bytes | None
     disposition: int | None
+    category: str | None = None
     """State of the run's delivery. None, like ``delivery_id``, if there was no run or its delivery was purged."""
 
 
@@ -73,6 +74,8 @@ def definition_digest(schedule: Schedule) -> str:
     """Return a hash of the whole definition, which is the same in every process."""
     values = {option.name: getattr(schedule, option.name) for option in fields(schedule)}
     values |= {"timing": str(schedule.timing), "payload": canonical_json(dict(schedule.payload))}
+    if schedule.expires_us is None:  # keeps the digests that are already stored
+        del values["expires_us"]
     return hashlib.sha256(repr(values).encode()).hexdigest()[:16]
 
 

@@ -55,7 +55,7 @@ _EXEMPT_TABLES: Final = {
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "
     "endpoint_template event_type_use expected_cause",
     "applies only to the ledger's previous ID": "stream_start",
-    "statistics": "rejection receiver_duplicate handler_period tenant_minute worker_minute work_counter",
+    "statistics": "rejection receiver_duplicate handler_period handler_expiry tenant_minute worker_minute work_counter",
     "the ledger's own state": "schema_migration retention retention_span ledger_time purging sweep_policy_time",
 }
 

@@ -67,7 +67,7 @@ _EXEMPT_TABLES: Final = {
     "the erasure's own record, which the report names": "tenant_erasure",
     "the application's configuration": "policy handler idempotent_handler event_schema endpoint_template job_schedule "
     "job_occurrence version_schema worker_deployment",
-    "totals of all tenants": "rejection handler_period worker_minute",
+    "totals of all tenants": "rejection handler_period handler_expiry worker_minute",
     "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup "
     "pending_erasure",
     "the ledger's and workers' state": "ledger schema_migration retention maintenance worker ledger_time purging "

@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import EXPIRED_UNSTARTED, Lease
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import enqueued_at_of
 from redrive.domain.outcome import Category
@@ -65,6 +65,10 @@ class TaskHistory:
     value: object
 
 
+def _status(view: DeliveryView) -> TaskResultStatus:
+    return TaskResultStatus.FAILED if view.is_expired else _STATUS[view.disposition]
+
+
 def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     """Read a delivery's attempts, finish time and return value, or raise ``NotFound``.
 
@@ -73,14 +77,16 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     seq = timeline.resolve_seq(tx, delivery_id)
     view = timeline.load_delivery(tx, seq)
     attempts = [attempt for attempt in timeline.load_attempts(tx, seq) if "snoozed" not in attempt.flags]
-    status, finished_at, value = _STATUS[view.disposition], None, None
+    status, finished_at, value = _status(view), None, None
     if status == TaskResultStatus.SUCCESSFUL:
         result = read_result(tx, delivery_id, AppInternals(app).cipher)
         value = result.value if result.omitted is None else unavailable(result.omitted)
         finished_at = attempts[-1].ended_at if attempts else view.first_queued_at
     elif status == TaskResultStatus.FAILED:
         end_times = [row[6] for row in tx.rows(sql("dead_letters"), (seq,))]
-        end_times += [row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "cancelled"]
+        end_times += [
+            row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] in ("cancelled", EXPIRED_UNSTARTED)
+        ]
         finished_at = max([view.first_queued_at, *end_times, *(attempt.ended_at for attempt in attempts)])
     return TaskHistory(view, attempts, finished_at, value)
 
@@ -129,9 +135,7 @@ def task_result(
     if view.disposition == "leased" and view.started_at is not None:
         starts.append((view.started_at, view.worker))
     enqueued_at = time_in_django_key(view.key) or view.first_queued_at
-    return _build_result(
-        task, call, delivery_id, _STATUS[view.disposition], enqueued_at, starts=starts, history=history
-    )
+    return _build_result(task, call, delivery_id, _status(view), enqueued_at, starts=starts, history=history)
 
 
 def result_from_lease(task: Task, call: TaskCall, lease: Lease, worker_name: str | None) -> TaskResult | None:
@@ -184,6 +188,8 @@ def _errors(history: TaskHistory) -> list[TaskError]:
     errors = [_attempt_error(attempt) for attempt in history.attempts if attempt.outcome not in ("delivered", "no_op")]
     if history.view.disposition == "cancelled":
         errors.append(_task_error(_class_path(JobCancelled), "the job was cancelled"))
+    elif history.view.is_expired:
+        errors.append(_task_error(_class_path(JobCancelled), "the job expired before it started"))
     elif history.view.disposition == "dead" and not errors:
         errors.append(_task_error(_class_path(JobFailed), "the job was dead-lettered before it ran"))
     return errors

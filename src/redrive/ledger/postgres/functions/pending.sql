@@ -48,6 +48,9 @@ BEGIN
     END IF;
     CONTINUE WHEN NOT job.is_blocked AND job.due_at <= now_us
       AND {schema}.credited_deadline(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
+    IF strpos(job.options, '"expires"') > 0 THEN
+      CONTINUE WHEN (SELECT e.expires_at - now_us <= (e.expires_at - e.due_at) / 4 FROM ({statement job_expiry(job_seq)}) e);
+    END IF;
     IF has_waited AND job.due_at <= now_us THEN
       -- Claims skip locked rows. Leave a gap, or producers that queue for this key would keep its job from starting.
       -- The gap delays all of them, so leave at most one per 100 ms.
@@ -94,6 +97,10 @@ BEGIN
     new_due := greatest(job.due_at, requested_at);
   END IF;
 
+  IF merge_mode <> 'keep' AND NOT job.attempted AND new_due >= (coalesce(
+      ((part ->> 'options')::json #>> '{0, 1}')::json -> 'expires', job.options::json -> 'expires') ->> 1)::bigint THEN
+    PERFORM {schema}.reject_call('early_expiry');
+  END IF;
   IF merge_mode <> 'keep' OR (job.fence > 0 AND job.payload_hash = decode(part ->> 'hashes', 'hex')) THEN
     successor := {schema}.replacement(part, draft, job, unenrolled -> job.seq::text, new_due, new_end);
   END IF;
@@ -158,7 +165,7 @@ CREATE OR REPLACE FUNCTION {schema}.replacement(part jsonb, draft {schema}.deliv
                                                 old_ordering jsonb, new_due bigint, new_end bigint)
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
-  old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority';
+  old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority' - 'earliest_expiry';
   new_options  jsonb := old_options - 'callbacks'  -- they describe where a call came from
                         || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
   new_ordering jsonb := nullif(part #> '{orderings, 0}', 'null');

@@ -1,0 +1,15 @@
+-- Jobs that expire unless they start in time. See ledger/lifecycle/expiry.py.
+
+ALTER TABLE job_options ADD COLUMN expiry_check_at INTEGER;
+CREATE INDEX job_options_expiry ON job_options (expiry_check_at) WHERE expiry_check_at IS NOT NULL;
+ALTER TABLE handler ADD COLUMN expires_us INTEGER;
+ALTER TABLE handler ADD COLUMN expires_since INTEGER;
+
+CREATE TABLE handler_expiry (
+  handler  TEXT    NOT NULL PRIMARY KEY,
+  total    INTEGER NOT NULL,
+  streak   INTEGER NOT NULL,  -- jobs that expired since the handler's last attempt
+  first_at INTEGER NOT NULL,
+  last_at  INTEGER NOT NULL,
+  gap_us   INTEGER NOT NULL   -- the streak's longest time without an expiry
+) STRICT, WITHOUT ROWID;
