@@ -269,6 +269,21 @@ def test_rekey_keeps_a_secret_that_replaced_the_one_that_it_read(saas, monkeypat
 
 @pytest.mark.slow
 @pytest.mark.full_except("sqlite")
+def test_sensitive_event_waits_for_its_key_and_is_sent_after_a_rekey(saas):
+    saas.acme.create(saas.hooks.url("/"))
+    saas.publish(sensitive=True)
+    work_with(saas, [NEW_KEY])
+    assert saas.hooks.seen == []
+    with saas.application(secret_keys=[NEW_KEY, KEY]) as app:
+        assert app.destinations.rekey().encrypted == 2  # the signing secret and the event
+    work_with(saas, [NEW_KEY], after=60)
+    assert [(headers["content-type"], body) for _, headers, body in saas.hooks.seen] == [
+        ("application/json", b'{"order":1}')
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite")
 def test_after_a_key_is_lost_new_secrets_release_the_waiting_deliveries(saas):
     url = saas.hooks.url("/").replace("://", "://user:password@")
     endpoint = saas.acme.create(url, headers={"X-A": "a"})
