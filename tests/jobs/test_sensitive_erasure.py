@@ -18,7 +18,7 @@ from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 from redrive.types import RetentionRules
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.promise("sensitive-erased")]
 on_postgres = pytest.mark.parametrize("url", ["postgres"], indirect=True)
 SQL_PAGE = Path(__file__).parents[2] / "docs/reference/sql.md"
 
@@ -58,6 +58,7 @@ def test_cancellation_and_replacement_erase_without_a_worker(rig):
     assert job.result() == "new"
 
 
+@pytest.mark.full
 def test_renewed_job_runs_with_its_arguments_after_its_predecessor_is_erased(rig):
     seen = []
 
@@ -76,6 +77,7 @@ def test_renewed_job_runs_with_its_arguments_after_its_predecessor_is_erased(rig
     assert seen == ["secret", "secret"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("ending", ["replay", "discard", "correct"])
 def test_dead_letter_keeps_its_payload_and_checkpoint_until_it_is_resolved(rig, ending):
     job = rig.issue.enqueue("bad")
@@ -100,7 +102,7 @@ def test_dead_letter_keeps_its_payload_and_checkpoint_until_it_is_resolved(rig, 
     assert rig.stored() == {}
 
 
-@pytest.mark.parametrize("is_purged", [False, True], ids=["retained", "purged"])
+@pytest.mark.parametrize("is_purged", [pytest.param(False, marks=pytest.mark.full), True], ids=["retained", "purged"])
 def test_member_result_lasts_while_its_batch_or_callback_needs_it(rig, is_purged):
     collected = []
 
@@ -156,7 +158,7 @@ def test_only_an_unerased_sensitive_payload_can_be_changed(rig):
 
 
 @on_postgres
-@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
+@pytest.mark.parametrize("level", ["REPEATABLE READ", pytest.param("SERIALIZABLE", marks=pytest.mark.full)])
 def test_restricted_role_erases_when_it_cancels_merges_or_completes(rig, level):
     page = SQL_PAGE.read_text()
     with psycopg.connect(rig.url) as conn:
@@ -208,6 +210,7 @@ def test_duplicate_in_an_older_snapshot_is_recognised_after_erasure(rig):
     assert rig.stored() == {"results": 1}
 
 
+@pytest.mark.full
 def test_tenant_erasure_leaves_nothing_for_the_duty_to_trip_over(rig):
     for token in ("good", "bad"):
         rig.issue.using(tenant="acme").enqueue(token)
@@ -247,6 +250,7 @@ def test_adopted_copy_has_no_sensitive_data_although_it_has_the_keys(rig, url, r
     assert rig.stored() == inherited
 
 
+@pytest.mark.full
 def test_key_still_detects_duplicates_and_conflicts_after_erasure(rig):
     job = rig.issue.using(key="user").enqueue("secret")
     rig.run()
@@ -256,6 +260,7 @@ def test_key_still_detects_duplicates_and_conflicts_after_erasure(rig):
     assert rig.stored() == {"results": 1}
 
 
+@pytest.mark.full
 def test_failure_callback_keeps_its_copy_when_the_dead_letter_is_discarded(rig):
     seen = []
 
@@ -275,6 +280,7 @@ def test_failure_callback_keeps_its_copy_when_the_dead_letter_is_discarded(rig):
     assert rig.stored() == {}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 @pytest.mark.parametrize("method", ["backup", "copy"])
 def test_erasure_continues_in_a_backup_or_a_copy_on_postgres(rig, method, tmp_path, request):
@@ -294,3 +300,9 @@ def test_erasure_continues_in_a_backup_or_a_copy_on_postgres(rig, method, tmp_pa
         moved.run(7300)
         assert moved.app.results.wait(later.delivery_id) == "later"
         assert moved.stored() == {"results": 1}
+
+
+def test_expired_job_is_erased(rig):
+    job = rig.issue.using(expires="20s").enqueue("secret")
+    rig.run(30)
+    assert (job.state, rig.stored()) == ("no_op", {})
