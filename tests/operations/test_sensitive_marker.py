@@ -14,11 +14,11 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.api_rig import ApiUser
 from tests.support.api_routes import call_route
-from tests.support.cli_rig import run
+from tests.support.cli_rig import call, run, spawn
 from tests.support.commands import COMMANDS
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
-from tests.support.endpoints_rig import add_internal
+from tests.support.endpoints_rig import KEY, add_internal
 from tests.support.portal_rig import TEMPLATE, Visitor, fill
 from tests.support.table_scan import find_text, matches_in, read_tables
 
@@ -216,7 +216,8 @@ def captured_logs(outputs):
 
 @pytest.mark.slow
 @pytest.mark.promise("sensitive-not-revealed")
-@pytest.mark.parametrize("sensitive", [True, pytest.param(False, marks=pytest.mark.full)], ids=["sensitive", "control"])
+@pytest.mark.full_except("sqlite-sensitive")
+@pytest.mark.parametrize("sensitive", [True, False], ids=["sensitive", "control"])
 def test_marker_reaches_only_the_task_and_the_receiver(saas, sensitive, request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     app, scenario = saas.app, Scenario(saas, sensitive)
@@ -252,6 +253,53 @@ def test_marker_reaches_only_the_task_and_the_receiver(saas, sensitive, request,
 
     if sensitive:
         assert scenario.leaks() == {}
+        assert all(
+            f"{state}, because it is" in "".join(scenario.outputs["console"]) for state in ("Encrypted", "Erased")
+        )
     else:
         interfaces = {"console", "portal", "api", "commands", "export", "logs", "tracker"}
         assert scenario.leaks().keys() >= {"ledger", "adopted", "backup", "hash", *interfaces}
+
+
+OTHER_CODE = """
+import redrive
+
+app = redrive.Redrive("sqlite:///ledger.db", secret_keys=["env:KEY"], task_defaults={"sensitive": True, "max_attempts": 2})
+SOON = redrive.Policy(base="1ms", cap="1ms")
+
+
+@app.handler("isolated", isolate=True, store_error_message=True, policy=SOON)
+def isolated(ctx, payload):
+    raise KeyError(payload)
+
+
+def confirm(ctx, payload):
+    raise IndexError(payload)
+
+
+@app.handler("unconfirmed", unknown="confirm", confirm=confirm, policy=SOON)
+def unconfirmed(ctx, payload):
+    raise redrive.Unknown
+
+
+@app.hooks.around_job
+def middleware(ctx, payload):
+    try:
+        yield
+    finally:
+        raise OSError(payload)
+"""
+
+
+@pytest.mark.full
+def test_isolated_processes_confirm_functions_and_middleware_log_no_message(tmp_path):
+    (tmp_path / "shop.py").write_text(OTHER_CODE)
+    options = {"cwd": tmp_path, "KEY": KEY, "REDRIVE_APP": "shop:app"}
+    assert call("init", **options).code == 0
+    for handler in ("isolated", "unconfirmed"):
+        assert call("enqueue", handler, BODY.decode(), "--unique", **options).code == 0
+    with spawn("worker", "--until-idle", **options) as worker:
+        log = "".join(worker.communicate(timeout=120))
+    assert all(name in log for name in ("KeyError", "IndexError", "OSError")), log
+    assert MARKER not in log
+    assert not find_text(read_tables(f"sqlite:///{tmp_path}/ledger.db"), MARKER)

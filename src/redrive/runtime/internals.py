@@ -23,6 +23,7 @@ lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.erasure.engine import TenantEraser
 lazy from redrive.operations.limits.service import Limits
 lazy from redrive.operations.replays.releases import Releases
+lazy from redrive.sweeps.archives.known_policies import KnownPolicies
 lazy from redrive.sweeps.runs.late_jobs import LateJobs
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
@@ -37,6 +38,8 @@ lazy from redrive.worker.settings import WorkerSettings
 
 class SweepScheduleHost(Protocol):
     """Registers the handlers that scheduled sweeps need, and looks after their archives."""
+
+    known: KnownPolicies
 
     def _serve_schedules(self) -> None: ...
     @property
