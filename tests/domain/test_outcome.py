@@ -31,7 +31,7 @@ CATEGORIES = {
     *("http_gateway", "http_429", "http_5xx", "http_4xx", "http_3xx", "gone", "credential_refused"),
     *("payload_invalid", "policy", "rejected", "handler_error", "handler_timeout", "retry_requested"),
     *("confirm_failed", "undecodable", "unknown_handler"),
-    *("worker_lost", "shutdown", "destination_disabled", "throttled", "own_fault", "age"),
+    *("worker_lost", "shutdown", "destination_disabled", "throttled", "own_fault", "age", "expired"),
     *("consumer_rejected", "delivery_limit", "message_expired", "queue_overflow", "job_failed", "unspecified"),
     "possible_copy",
 }

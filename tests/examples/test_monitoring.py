@@ -50,6 +50,7 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             app.enqueue("mail", 1, key=1, destination="acme")
             app.handler("bill", policy=Policy(max_attempts=1))(lambda ctx, payload: 1 / 0)
             app.enqueue("bill", 1, key=1, destination="bank")
+            app.enqueue("mail", 3, key=3, expires="1us")
             app.run(until_idle=True)
             app.enqueue("mail", 2, key=2)
             stage_stuck_job(app, "export")
