@@ -39,6 +39,15 @@ def test_alert_counts_the_current_dead_letters_and_ends_with_them(rig: ConsoleRi
     assert alerts_on(ops.get("/").text) == []
 
 
+def test_alert_agrees_with_the_table_beyond_the_dead_letters_that_it_reads(
+    rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.health.blockers.dead_work.MAX_READ", 3)
+    rig.publish(5, "default")
+    rig.work(INVALID)
+    assert [alert.split()[0] for alert in alerts_on(rig.browser().get("/").text)] == ["5"]
+
+
 @pytest.mark.promise("console-alerts")
 def test_surge_is_shown_without_a_notice_and_ends_when_its_dead_letters_are_closed(
     rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch

@@ -125,7 +125,9 @@ def _describe_group(
     elif tenant:
         subject += of_tenant(tenant)
     filters = group.cause.filters
-    matching = (failure for failure in failures if failure.filters == filters)
+    matching = [failure for failure in failures if failure.filters == filters]
+    if count.more and (dead := sum(failure.dead for failure in matching)) >= count.count:
+        count = Count(dead, any(failure.more for failure in matching))  # the table of failures has counted further
     commands = (failure.cancel_command or failure.recover_command for failure in matching)
     command = next(commands, None) or f"redrive recover {_options(filters)}{read_options()[group.newest_seq]}"
     acknowledge = f"redrive dead acknowledge {_options(filters)}{tenant_option(tenant)}{since} --reason known"
