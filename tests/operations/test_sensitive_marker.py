@@ -264,8 +264,8 @@ def test_marker_reaches_only_the_task_and_the_receiver(saas, sensitive, request,
 OTHER_CODE = """
 import redrive
 
-app = redrive.Redrive("sqlite:///ledger.db", secret_keys=["env:KEY"], task_defaults={"sensitive": True, "max_attempts": 2})
-SOON = redrive.Policy(base="1ms", cap="1ms")
+app = redrive.Redrive("sqlite:///ledger.db", secret_keys=["env:KEY"], task_defaults={"sensitive": True})
+SOON = redrive.Policy(max_attempts=2, base="1ms", cap="1ms")
 
 
 @app.handler("isolated", isolate=True, store_error_message=True, policy=SOON)
