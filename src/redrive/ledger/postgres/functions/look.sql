@@ -56,7 +56,11 @@ BEGIN
       AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END)
           BETWEEN least(ends_from, now_us) AND now_us + 1000000
     ORDER BY CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END LIMIT 1);
-  ends_at := least(ends_at, (SELECT min(o.expiry_check_at) FROM {schema}.job_options o WHERE o.expiry_check_at <= now_us + 1000000));
+  -- The index has only its metadata page until a job uses expires, so other ledgers run no query for it.
+  IF pg_relation_size('{schema}.job_options_expiry') > current_setting('block_size')::integer THEN
+    ends_at := least(ends_at, (SELECT o.expiry_check_at FROM {schema}.job_options o
+                               WHERE o.expiry_check_at <= now_us + 1000000 ORDER BY o.expiry_check_at LIMIT 1));
+  END IF;
   dead_entries := {schema}.dead_entries('{schema}.delivery_state_ends') - dead_entries;
 END
 $$;
