@@ -217,6 +217,9 @@ CREATE INDEX dead_letter_unacknowledged ON dead_letter USING btree (died_at)
 CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON dead_letter
   FOR EACH ROW WHEN (new.state = 'discarded'::text) EXECUTE FUNCTION signal_batches();
 
+CREATE TRIGGER dead_letter_erasure AFTER UPDATE OF state ON dead_letter
+  FOR EACH ROW WHEN (new.state = 'discarded'::text) EXECUTE FUNCTION erase_sensitive();
+
 CREATE TRIGGER dead_letter_evidence BEFORE UPDATE ON dead_letter
   FOR EACH ROW WHEN (new.seq IS DISTINCT FROM old.seq OR new.generation IS DISTINCT FROM old.generation OR new.cause IS DISTINCT FROM old.cause OR new.category IS DISTINCT FROM old.category OR new.attempts IS DISTINCT FROM old.attempts OR new.died_at IS DISTINCT FROM old.died_at OR new.first_at IS DISTINCT FROM old.first_at OR new.last_at IS DISTINCT FROM old.last_at OR new.tenant IS DISTINCT FROM old.tenant OR new.destination IS DISTINCT FROM old.destination OR new.handler IS DISTINCT FROM old.handler OR new.scope IS DISTINCT FROM old.scope OR new.ambiguous IS DISTINCT FROM old.ambiguous OR new.policy_version IS DISTINCT FROM old.policy_version OR old.state <> 'open'::text AND NOT (old.state = 'redriven'::text AND new.state = 'open'::text)) EXECUTE FUNCTION refuse('dead_letter is evidence; only its state changes, and closed is final');
 
@@ -271,7 +274,7 @@ CREATE TRIGGER delivery_no_truncate BEFORE TRUNCATE ON delivery
   FOR EACH STATEMENT EXECUTE FUNCTION refuse('delivery is never emptied');
 
 CREATE TRIGGER delivery_no_update BEFORE UPDATE ON delivery
-  FOR EACH ROW EXECUTE FUNCTION refuse('delivery is insert-only');
+  FOR EACH ROW WHEN (old.content_type !~~ 'application/vnd.redrive.encrypted%'::text OR COALESCE(length(old.payload), 0) = 0 OR (to_jsonb(new.*) - 'payload'::text) <> (to_jsonb(old.*) - 'payload'::text)) EXECUTE FUNCTION refuse('delivery is insert-only');
 
 CREATE TABLE delivery_state (
   seq bigint NOT NULL,
@@ -302,6 +305,7 @@ CREATE TABLE delivery_state (
   is_watched smallint,
   parked boolean,
   limited boolean,
+  is_sensitive smallint,
   CONSTRAINT delivery_state_pkey PRIMARY KEY (seq),
   CONSTRAINT delivery_state_sound CHECK (attempt >= 0 AND attempt <= max_attempts AND max_attempts >= 1 AND max_attempts <= 1000 AND (disposition <> 0 OR attempt < max_attempts) AND
 CASE
@@ -359,8 +363,11 @@ CREATE TRIGGER delivery_state_batch_signal AFTER UPDATE OF disposition ON delive
 CREATE TRIGGER delivery_state_born BEFORE INSERT ON delivery_state
   FOR EACH ROW WHEN (new.disposition <> 0 OR new.attempt <> 0 OR new.fence <> 0 OR new.generation <> 0) EXECUTE FUNCTION refuse('a delivery is born waiting, with an untouched budget');
 
+CREATE TRIGGER delivery_state_erasure AFTER UPDATE OF disposition ON delivery_state
+  FOR EACH ROW WHEN (new.is_sensitive = 1 AND (new.disposition = ANY (ARRAY[2, 3, 5]))) EXECUTE FUNCTION erase_sensitive();
+
 CREATE TRIGGER delivery_state_legal AFTER UPDATE ON delivery_state
-  FOR EACH ROW WHEN (old.disposition > 1 AND NOT (old.disposition = 4 AND new.disposition = 0) OR new.seq <> old.seq OR new.route <> old.route OR new.flow <> old.flow OR new.priority <> old.priority OR new.share <> old.share OR old.disposition = 0 AND (new.disposition = ANY (ARRAY[2, 3])) AND old.fence = 0 OR new.fence <> (old.fence + (old.disposition = 0 AND new.disposition = 1)::integer) OR new.generation <> (old.generation + (old.disposition = 4)::integer) OR old.disposition <> 4 AND new.attempt <> (old.attempt + (old.disposition = 0 AND new.disposition = 1)::integer) AND NOT (old.disposition = 1 AND (new.disposition = ANY (ARRAY[0, 4, 5])) AND new.attempt = (old.attempt - 1)) OR old.disposition = 4 AND new.attempt <> 0 OR old.disposition <> 4 AND new.max_attempts <> old.max_attempts OR old.disposition <> 4 AND new.deadline_at <> old.deadline_at AND NOT (old.disposition = 0 AND new.disposition = 0 AND (new.deadline_at > old.deadline_at OR old.blocked_at IS NOT NULL)) OR old.disposition = 1 AND new.disposition = 1 AND new.leased_by <> old.leased_by OR old.disposition = 0 AND new.disposition = 1 AND (old.hold <> 0 OR new.hold <> 0 OR new.started_at < old.available_at OR new.started_at >= old.deadline_at)) EXECUTE FUNCTION refuse('illegal change of a delivery');
+  FOR EACH ROW WHEN (old.disposition > 1 AND NOT (old.disposition = 4 AND new.disposition = 0) OR new.seq <> old.seq OR new.route <> old.route OR new.flow <> old.flow OR new.priority <> old.priority OR new.share <> old.share OR old.disposition = 0 AND (new.disposition = ANY (ARRAY[2, 3])) AND old.fence = 0 AND NOT (new.disposition = 3 AND NOT new.last_category IS DISTINCT FROM 'expired'::text) OR new.fence <> (old.fence + (old.disposition = 0 AND new.disposition = 1)::integer) OR new.generation <> (old.generation + (old.disposition = 4)::integer) OR old.disposition <> 4 AND new.attempt <> (old.attempt + (old.disposition = 0 AND new.disposition = 1)::integer) AND NOT (old.disposition = 1 AND (new.disposition = ANY (ARRAY[0, 4, 5])) AND new.attempt = (old.attempt - 1)) OR old.disposition = 4 AND new.attempt <> 0 OR old.disposition <> 4 AND new.max_attempts <> old.max_attempts OR old.disposition <> 4 AND new.deadline_at <> old.deadline_at AND NOT (old.disposition = 0 AND new.disposition = 0 AND (new.deadline_at > old.deadline_at OR old.blocked_at IS NOT NULL)) OR old.disposition = 1 AND new.disposition = 1 AND new.leased_by <> old.leased_by OR old.disposition = 0 AND new.disposition = 1 AND (old.hold <> 0 OR new.hold <> 0 OR new.started_at < old.available_at OR new.started_at >= old.deadline_at)) EXECUTE FUNCTION refuse('illegal change of a delivery');
 
 CREATE TRIGGER delivery_state_no_delete BEFORE DELETE ON delivery_state
   FOR EACH ROW WHEN (current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) EXECUTE FUNCTION refuse('a delivery is always in exactly one disposition');
@@ -476,6 +483,9 @@ CREATE INDEX event_unrouted ON event USING btree (event_type, accepted_at)
 CREATE INDEX event_unsent ON event USING btree (accepted_at)
   WHERE fan_out = 0 AND destination IS NOT NULL;
 
+CREATE TRIGGER event_erasure AFTER INSERT ON event
+  FOR EACH ROW WHEN (new.fan_out = 0 AND new.content_type ~~ 'application/vnd.redrive.encrypted%'::text) EXECUTE FUNCTION erase_sensitive();
+
 CREATE TRIGGER event_no_delete BEFORE DELETE ON event
   FOR EACH ROW WHEN (current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) EXECUTE FUNCTION refuse('event is append-only');
 
@@ -486,7 +496,7 @@ CREATE TRIGGER event_no_truncate BEFORE TRUNCATE ON event
   FOR EACH STATEMENT EXECUTE FUNCTION refuse('event is never emptied');
 
 CREATE TRIGGER event_no_update BEFORE UPDATE ON event
-  FOR EACH ROW WHEN (NOT (old.purged_at IS NULL AND new.purged_at IS NOT NULL AND new.payload = '\x'::bytea AND new.event_seq = old.event_seq AND new.event_id = old.event_id AND new.event_type = old.event_type AND new.payload_hash = old.payload_hash AND new.fan_out = old.fan_out AND new.tenant = old.tenant) OR current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) EXECUTE FUNCTION refuse('event is append-only');
+  FOR EACH ROW WHEN (NOT (old.purged_at IS NULL AND new.purged_at IS NOT NULL AND new.payload = '\x'::bytea AND new.event_seq = old.event_seq AND new.event_id = old.event_id AND new.event_type = old.event_type AND new.payload_hash = old.payload_hash AND new.fan_out = old.fan_out AND new.tenant = old.tenant AND NOT current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) AND NOT (old.content_type ~~ 'application/vnd.redrive.encrypted%'::text AND length(old.payload) > 0 AND (to_jsonb(new.*) - 'payload'::text) = (to_jsonb(old.*) - 'payload'::text))) EXECUTE FUNCTION refuse('event is append-only');
 
 CREATE TRIGGER event_records_type_use AFTER INSERT ON event REFERENCING NEW TABLE AS published
   FOR EACH STATEMENT EXECUTE FUNCTION record_type_use();
@@ -727,7 +737,23 @@ CREATE TABLE handler (
   max_attempts integer NOT NULL,
   max_age bigint NOT NULL,
   updated_at bigint NOT NULL,
+  on_failure text,
+  pool text,
+  priority smallint,
+  is_sensitive smallint NOT NULL DEFAULT 0,
+  expires_us bigint,
+  expires_since bigint,
   CONSTRAINT handler_pkey PRIMARY KEY (handler)
+);
+
+CREATE TABLE handler_expiry (
+  handler text NOT NULL,
+  total bigint NOT NULL,
+  streak bigint NOT NULL,
+  first_at bigint NOT NULL,
+  last_at bigint NOT NULL,
+  gap_us bigint NOT NULL,
+  CONSTRAINT handler_expiry_pkey PRIMARY KEY (handler)
 );
 
 CREATE TABLE handler_period (
@@ -801,8 +827,12 @@ CREATE TABLE job_options (
   seq bigint NOT NULL,
   pool text,
   options text NOT NULL,
+  expiry_check_at bigint,
   CONSTRAINT job_options_pkey PRIMARY KEY (seq)
 );
+
+CREATE INDEX job_options_expiry ON job_options USING btree (expiry_check_at)
+  WHERE expiry_check_at IS NOT NULL;
 
 CREATE TABLE job_progress (
   seq bigint NOT NULL,
@@ -1028,6 +1058,16 @@ CREATE TRIGGER pause_no_delete BEFORE DELETE ON pause
 
 CREATE TRIGGER pause_once BEFORE UPDATE ON pause
   FOR EACH ROW WHEN (old.swept_at IS NOT NULL OR new.kind <> old.kind OR new.name <> old.name OR new.paused_at <> old.paused_at OR new.stops_age <> old.stops_age OR new.actor <> old.actor OR new.reason <> old.reason OR old.ended_at IS NOT NULL AND new.ended_at IS DISTINCT FROM old.ended_at) EXECUTE FUNCTION refuse('a pause is placed once and ended once');
+
+CREATE TABLE pending_erasure (
+  erasure bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+  due_at bigint NOT NULL,
+  seq bigint,
+  event_seq bigint,
+  CONSTRAINT pending_erasure_pkey PRIMARY KEY (erasure)
+);
+
+CREATE INDEX pending_erasure_due ON pending_erasure USING btree (due_at);
 
 CREATE TABLE pending_key (
   key_id bytea NOT NULL,

@@ -185,6 +185,10 @@ CREATE INDEX dead_letter_unacknowledged ON dead_letter (died_at) WHERE state = '
 CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON dead_letter WHEN NEW.state = 'discarded'
 BEGIN UPDATE batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq; END;
 
+CREATE TRIGGER dead_letter_erasure AFTER UPDATE OF state ON dead_letter
+WHEN NEW.state = 'discarded' AND (SELECT is_sensitive = 1 AND disposition > 1 FROM delivery_state WHERE seq = NEW.seq)
+BEGIN INSERT INTO pending_erasure (due_at, seq) SELECT now + 3600000000, NEW.seq FROM "ledger_time"; END;
+
 CREATE TRIGGER dead_letter_evidence BEFORE UPDATE ON dead_letter
 WHEN NEW.seq IS NOT OLD.seq OR NEW.generation IS NOT OLD.generation OR NEW.cause IS NOT OLD.cause
   OR NEW.category IS NOT OLD.category OR NEW.attempts IS NOT OLD.attempts OR NEW.died_at IS NOT OLD.died_at
@@ -245,7 +249,13 @@ CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
 CREATE TRIGGER delivery_no_delete BEFORE DELETE ON delivery WHEN NOT EXISTS (SELECT 1 FROM purging)
 BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
 
-CREATE TRIGGER delivery_no_update BEFORE UPDATE ON delivery
+CREATE TRIGGER delivery_no_update BEFORE UPDATE OF seq, delivery_id, handler, tenant, scope, destination, key, event_seq,
+  content_type, envelope_version, policy_version, max_attempts, deadline_at, first_queued_at, first_due_at, first_hold,
+  parent, if_pending ON delivery
+BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
+
+CREATE TRIGGER delivery_payload_no_update BEFORE UPDATE ON delivery
+WHEN OLD.content_type NOT GLOB 'application/vnd.redrive.encrypted*' OR coalesce(length(OLD.payload), 0) = 0
 BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
 
 CREATE TRIGGER delivery_records_first_use BEFORE INSERT ON delivery
@@ -287,7 +297,7 @@ CREATE TABLE delivery_state (
   own_faults       INTEGER NOT NULL DEFAULT 0,   -- of those, the ones that were our own fault, in a row
   ambiguous        INTEGER NOT NULL DEFAULT 0 CHECK (ambiguous IN (0, 1)),
   cancel_requested INTEGER NOT NULL DEFAULT 0 CHECK (cancel_requested IN (0, 1)),
-  last_category    TEXT, share INTEGER NOT NULL DEFAULT 0, stage INTEGER NOT NULL DEFAULT 0, blocked_us INTEGER, blocked_at INTEGER, is_watched INTEGER,
+  last_category    TEXT, share INTEGER NOT NULL DEFAULT 0, stage INTEGER NOT NULL DEFAULT 0, blocked_us INTEGER, blocked_at INTEGER, is_watched INTEGER, is_sensitive INTEGER,
   CHECK ((disposition = 1) = (leased_by IS NOT NULL)),
   CHECK ((disposition = 1) = (leased_until IS NOT NULL)),
   CHECK ((disposition = 1) = (started_at IS NOT NULL)),
@@ -333,6 +343,10 @@ WHEN NEW.disposition <> 0 OR NEW.attempt <> 0 OR NEW.fence <> 0 OR NEW.generatio
 BEGIN
   SELECT RAISE(ABORT, 'redrive: a delivery is born waiting, with an untouched budget');
 END;
+
+CREATE TRIGGER delivery_state_erasure AFTER UPDATE OF disposition ON delivery_state
+WHEN NEW.is_sensitive = 1 AND NEW.disposition IN (2, 3, 5)
+BEGIN INSERT INTO pending_erasure (due_at, seq) SELECT now + 3600000000, NEW.seq FROM "ledger_time"; END;
 
 CREATE TRIGGER delivery_state_legal BEFORE UPDATE ON delivery_state
 WHEN (OLD.disposition > 1 AND NOT (OLD.disposition = 4 AND NEW.disposition = 0))
@@ -447,15 +461,22 @@ CREATE INDEX event_unrouted ON event (event_type, accepted_at) WHERE fan_out = 0
 
 CREATE INDEX event_unsent ON event (accepted_at) WHERE fan_out = 0 AND destination IS NOT NULL;
 
+CREATE TRIGGER event_erasure AFTER INSERT ON event
+WHEN NEW.fan_out = 0 AND NEW.content_type GLOB 'application/vnd.redrive.encrypted*'
+BEGIN INSERT INTO pending_erasure (due_at, event_seq) VALUES (NEW.accepted_at, NEW.event_seq); END;
+
 CREATE TRIGGER event_no_delete BEFORE DELETE ON event
 WHEN OLD.purged_at IS NULL OR NOT EXISTS (SELECT 1 FROM purging)
 BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
 
-CREATE TRIGGER event_no_update BEFORE UPDATE ON event
-WHEN NOT EXISTS (SELECT 1 FROM purging)
-  OR OLD.purged_at IS NOT NULL OR NEW.purged_at IS NULL OR length(NEW.payload) > 0
-  OR NEW.event_seq <> OLD.event_seq OR NEW.event_id <> OLD.event_id OR NEW.event_type <> OLD.event_type
-  OR NEW.payload_hash <> OLD.payload_hash OR NEW.fan_out <> OLD.fan_out OR NEW.tenant <> OLD.tenant
+CREATE TRIGGER event_no_update BEFORE UPDATE OF event_seq, event_id, event_key, event_type, tenant, scope, content_type,
+  payload_hash, envelope_version, occurred_at, accepted_at, fan_out, destination, payload_version, delayed_until, channels ON event
+BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
+
+CREATE TRIGGER event_payload_no_update BEFORE UPDATE ON event
+WHEN OLD.purged_at IS NOT NULL OR CASE WHEN NEW.purged_at IS NULL
+  THEN OLD.content_type NOT GLOB 'application/vnd.redrive.encrypted*' OR length(OLD.payload) = 0
+  ELSE length(NEW.payload) > 0 OR NOT EXISTS (SELECT 1 FROM purging) END
 BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
 
 CREATE TABLE event_schema (
@@ -662,6 +683,15 @@ CREATE TABLE handler (
   max_attempts     INTEGER NOT NULL,
   max_age          INTEGER NOT NULL,
   updated_at       INTEGER NOT NULL
+, on_failure TEXT, pool TEXT, priority INTEGER, is_sensitive INTEGER NOT NULL DEFAULT 0, expires_us INTEGER, expires_since INTEGER) STRICT, WITHOUT ROWID;
+
+CREATE TABLE handler_expiry (
+  handler  TEXT    NOT NULL PRIMARY KEY,
+  total    INTEGER NOT NULL,
+  streak   INTEGER NOT NULL,  -- jobs that expired since the handler's last attempt
+  first_at INTEGER NOT NULL,
+  last_at  INTEGER NOT NULL,
+  gap_us   INTEGER NOT NULL   -- the streak's longest time without an expiry
 ) STRICT, WITHOUT ROWID;
 
 CREATE TABLE handler_period (
@@ -726,7 +756,9 @@ CREATE TABLE job_options (
   seq     INTEGER NOT NULL PRIMARY KEY,
   pool    TEXT,           -- null for the default pool
   options TEXT NOT NULL   -- JSON, see domain/job_options.py
-) STRICT;
+, expiry_check_at INTEGER) STRICT;
+
+CREATE INDEX job_options_expiry ON job_options (expiry_check_at) WHERE expiry_check_at IS NOT NULL;
 
 CREATE TABLE job_progress (
   seq      INTEGER NOT NULL PRIMARY KEY,
@@ -896,6 +928,23 @@ WHEN OLD.swept_at IS NOT NULL OR NEW.kind <> OLD.kind OR NEW.name <> OLD.name OR
   OR NEW.stops_age <> OLD.stops_age OR NEW.actor <> OLD.actor OR NEW.reason <> OLD.reason
   OR (OLD.ended_at IS NOT NULL AND NEW.ended_at IS NOT OLD.ended_at)
 BEGIN SELECT RAISE(ABORT, 'redrive: a pause is placed once and ended once'); END;
+
+CREATE TABLE pending_erasure (
+  erasure   INTEGER NOT NULL PRIMARY KEY,
+  due_at    INTEGER NOT NULL,
+  seq       INTEGER,  -- a finished job, whose result is to be erased
+  event_seq INTEGER   -- or an event, whose deliveries may all have finished
+) STRICT;
+
+CREATE INDEX pending_erasure_due ON pending_erasure (due_at);
+
+CREATE TRIGGER pending_erasure_added AFTER INSERT ON pending_erasure WHEN NEW.seq IS NOT NULL
+BEGIN
+  UPDATE delivery SET payload = x'' WHERE seq = NEW.seq AND length(payload) > 0;
+  DELETE FROM job_checkpoint WHERE seq = NEW.seq;
+  INSERT INTO pending_erasure (due_at, event_seq)
+  SELECT now, event_seq FROM delivery, "ledger_time" WHERE seq = NEW.seq AND event_seq IS NOT NULL;
+END;
 
 CREATE TABLE pending_key (
   key_id   BLOB    NOT NULL PRIMARY KEY,    -- derived from the handler, tenant and key
