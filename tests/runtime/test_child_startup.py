@@ -18,8 +18,8 @@ def run_burst(load_seconds, job_seconds, *, abandoned=(), **settings):
     """
     needs, children = iter(load_seconds), []
 
-    def start_child(worker_name):
-        children.append(Mock(job_count=0, channel=Mock(receive=lambda: asyncio.sleep(next(needs)), memory_bytes=1)))
+    def start_child():
+        children.append(Mock(job_count=0, load=lambda: asyncio.sleep(next(needs)), channel=Mock(memory_bytes=1)))
         return children[-1]
 
     loop, pool = VirtualLoop(0), _Pool(start_child, WorkerSettings(**settings))
@@ -28,7 +28,7 @@ def run_burst(load_seconds, job_seconds, *, abandoned=(), **settings):
     async def run_job(number, seconds):
         try:
             async with asyncio.timeout(1 if number in abandoned else None):
-                child = await pool.wait(None)
+                child = await pool.wait()
         except OSError:
             return -round(loop.time())
         started_at = round(loop.time())

@@ -22,6 +22,7 @@ from redrive.runtime.isolation import mark_as_child
 from redrive.runtime.parent_check import check_parent
 from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
+from redrive.runtime.template_process import is_template
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.app import Redrive
 lazy from redrive.runtime.internals import AppInternals
@@ -41,7 +42,8 @@ def main(fd: int) -> int:
     settings = WorkerSettings(
         **{**startup_message["worker"], "breaker": BreakerRules(**startup_message["worker"]["breaker"])}
     )
-    stop_with_parent(fd, lambda: settings.drain_s)
+    if not is_template():
+        stop_with_parent(fd, lambda: settings.drain_s)
     mark_as_child(json.dumps(startup_message).encode() + b"\n")
     try:
         directory = startup_message["settings_directory"]

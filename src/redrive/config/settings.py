@@ -42,7 +42,7 @@ from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.process.unix import IS_UNIX
 from redrive.worker.queues.url import DATABASE
-from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
+from redrive.worker.settings import MAX_DRAIN_S, DefaultDrain, WorkerSettings
 lazy from redrive.brokers.settings import parse_queues
 lazy from redrive.config import limits as limit_tables
 lazy from redrive.domain import toml
@@ -434,7 +434,7 @@ class Settings:
         if self.services:
             longest_s = max(service.longest_timeout_s for service in self.services.values())
             if longest_s > DEFAULT_TIMEOUT_S:  # so that a deploy does not repeat long jobs
-                values.setdefault("drain_s", min(longest_s, MAX_DRAIN_S))
+                values.setdefault("drain_s", DefaultDrain(min(longest_s, MAX_DRAIN_S)))
         return WorkerSettings(**values)
 
     def with_worker(self, own: WorkerSettings, origin: str) -> Settings:

@@ -1,6 +1,7 @@
 """Runs ``isolate=True`` handlers in child processes.
 
 A child is reused until it times out, crashes, becomes idle, reaches a recycling limit or has its job cancelled.
+Handlers with a ``prefork`` have a fixed number of children instead, which a template process forks.
 """
 
 import asyncio
@@ -19,12 +20,23 @@ from redrive.errors import ConfigError
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
-from redrive.runtime.isolation import IDLE_TIMEOUT_S, IMPORTABLE_APP_HINT, START_TIMEOUT_S, build_launch, locate_app
+from redrive.runtime.child_launcher import ChildLauncher
+from redrive.runtime.isolation import (
+    IDLE_TIMEOUT_S,
+    IMPORTABLE_APP_HINT,
+    START_TIMEOUT_S,
+    ChildLaunch,
+    build_launch,
+    is_child,
+    locate_app,
+)
 from redrive.runtime.job_process import JobProcess
 from redrive.runtime.supervisor import FATAL_EXIT_CODES
+from redrive.runtime.template_process import Template
 from redrive.worker.context import CANCEL_CHECK_S, Context
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
+from redrive.worker.prefork import Prefork, ProcessSlots
 from redrive.worker.recycling import recycle_reason
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.slot import RunningAttempt
@@ -32,6 +44,7 @@ lazy from redrive.runtime.internals import AppInternals
 
 _EXIT_S: Final = 5.0
 """Seconds that an idle child gets to run its shutdown code."""
+_RESTART_PAUSE_S: Final = 5.0
 _CRASHED: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR, error="ProcessExited")
 CANCEL_GRACE_S: Final = 1.0
 """Seconds that a cancelled job gets to stop by itself before its process is killed."""
@@ -62,11 +75,55 @@ async def isolated_handlers(
             param="isolate",
             hint=f"{unsafe_reason}. {main_guard.MAIN_GUARD_HINT}" if unsafe_reason else IMPORTABLE_APP_HINT,
         )
-    pool = _Pool(partial(JobProcess, app, jobs, launch), app.worker_settings)
+    async with contextlib.AsyncExitStack() as stack:
+        launcher = stack.enter_context(contextlib.closing(ChildLauncher()))
+        pools: dict[Prefork | None, _Pool] = {}
+        for name, job in jobs.items():
+            if job.prefork not in pools:
+                start, settings = partial(JobProcess, app, jobs, launcher), app.worker_settings
+                if job.prefork is None or launch is None:
+                    pool = _Pool(partial(start, launch), settings)
+                else:
+                    source = await stack.enter_async_context(_templates(launcher, launch, name))
+                    pool = _prefork_pool(start, source, job.prefork, settings)
+                pools[job.prefork] = pool
+                stack.push_async_callback(pool.close)
+        yield {name: _IsolatedHandler(job, pools[job.prefork]) for name, job in jobs.items()}
+
+
+@contextlib.asynccontextmanager
+async def _templates(
+    launcher: ChildLauncher, launch: ChildLaunch, handler: str
+) -> AsyncIterator[Callable[[], Template]]:
+    """Yield a function that returns a running template, which it starts if the previous one has died."""
+    template: Template | None = None
+
+    def running_template() -> Template:
+        nonlocal template
+        if template is not None and template.process.poll() is not None:
+            template.stop()
+            template = None
+        template = template or Template(launcher, launch, handler, is_main=not is_child())
+        return template
+
     try:
-        yield {name: _IsolatedHandler(job, pool) for name, job in jobs.items()}
+        yield running_template
     finally:
-        await pool.close()
+        if template is not None:
+            await to_daemon_thread(template.stop, _EXIT_S)
+
+
+def _prefork_pool(
+    start: Callable[[Template], JobProcess],
+    template: Callable[[], Template],
+    prefork: Prefork,
+    settings: WorkerSettings,
+) -> _Pool:
+    settings = replace(
+        settings, max_jobs=prefork.max_jobs or settings.max_jobs, max_memory=prefork.max_memory or settings.max_memory
+    )
+    # A worker that retries one delivery alone needs one process, and only on demand.
+    return _Pool(lambda: start(template()), settings, 0 if is_child() else prefork.processes)
 
 
 class _StartRefused(ChildProcessError):
@@ -74,20 +131,24 @@ class _StartRefused(ChildProcessError):
 
 
 class _Pool:
-    """The child processes of one worker. The worker's slots limit their number.
+    """Child processes of one worker: ``size`` permanent ones, or with 0, as many as the jobs in its slots need.
 
-    Children load the application one at a time, because they would otherwise slow each other and the worker.
+    The latter load the application one at a time, because they would otherwise slow each other and the worker.
     """
 
-    def __init__(self, start: Callable[[str | None], JobProcess], settings: WorkerSettings) -> None:
+    def __init__(self, start: Callable[[], JobProcess], settings: WorkerSettings, size: int = 0) -> None:
         self._start = start
         self._settings = settings
+        self._size = size
+        self.slots = ProcessSlots() if size else None
+        self._loaded: set[JobProcess] = set()
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
-        """Each idle process, with the timer that stops it if it stays unused."""
+        """Each idle process, with the timer that checks it if it stays unused."""
         self._stopping: set[asyncio.Task[str]] = set()
         self._waiters: deque[asyncio.Future[JobProcess]] = deque()
         """The jobs that wait for a process, oldest first, and those that have stopped waiting."""
-        self._loader: asyncio.Task[None] | None = None
+        self._loaders: set[asyncio.Task[None]] = set()
+        self._start_loaders()
 
     def reuse(self) -> JobProcess | None:
         """Take the most recently used idle process, if there is one."""
@@ -99,12 +160,11 @@ class _Pool:
             self.stop(process)
         return None
 
-    async def wait(self, worker_name: str | None) -> JobProcess:
+    async def wait(self) -> JobProcess:
         """Wait for the next process that is free or newly started. Raises :class:`OSError` if a start fails."""
         waiter: asyncio.Future[JobProcess] = asyncio.get_running_loop().create_future()
         self._waiters.append(waiter)
-        if self._loader is None or self._loader.done():
-            self._loader = asyncio.create_task(self._load_while_needed(worker_name))
+        self._start_loaders()
         try:
             return await waiter
         except asyncio.CancelledError:
@@ -112,14 +172,34 @@ class _Pool:
                 self._offer(waiter.result())
             raise
 
-    async def _load_while_needed(self, worker_name: str | None) -> None:
-        """Start one process after another until no job waits. A failed start defers only the oldest waiting job."""
-        while self._has_waiters():
-            try:
-                self._offer(await self._load(worker_name))
-            except Exception as exc:
-                if self._has_waiters():
-                    self._waiters.popleft().set_exception(exc)
+    def _start_loaders(self) -> None:
+        """Start the missing permanent processes. Without any, start one process if a job is waiting."""
+        missing = self._size - len(self._loaded) if self._size else self._has_waiters()
+        for _ in range(missing - len(self._loaders)):
+            self._loaders.add(loader := asyncio.create_task(self._add_process()))
+            loader.add_done_callback(self._on_loader_done)
+
+    def _on_loader_done(self, loader: asyncio.Task[None]) -> None:
+        self._loaders.remove(loader)
+        if not loader.cancelled():
+            self._start_loaders()
+
+    async def _add_process(self) -> None:
+        """Start a process. A failed start defers only the oldest waiting job."""
+        try:
+            process = await self._load()
+        except Exception as exc:
+            if self._has_waiters():
+                self._waiters.popleft().set_exception(exc)
+            elif self._size:
+                _log.error("cannot start a process for jobs; retrying in %g s: %s", _RESTART_PAUSE_S, str(exc))
+                await asyncio.sleep(_RESTART_PAUSE_S)
+            return
+        self._loaded.add(process)
+        self._offer(process)
+        if self.slots is not None:
+            self.slots.count = len(self._loaded)
+            self.slots.on_added()
 
     def _has_waiters(self) -> bool:
         while self._waiters and self._waiters[0].cancelled():
@@ -131,14 +211,14 @@ class _Pool:
         if self._has_waiters():
             self._waiters.popleft().set_result(process)
         else:
-            self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._retire, process)
+            self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._on_idle, process)
 
-    async def _load(self, worker_name: str | None) -> JobProcess:
+    async def _load(self) -> JobProcess:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
-        process = self._start(worker_name)
+        process = self._start()
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                await process.channel.receive()
+                await process.load()
         except TimeoutError:
             self.stop(process)
             raise ChildProcessError(f"it did not load the application within {START_TIMEOUT_S:g} s") from None
@@ -167,19 +247,29 @@ class _Pool:
         task = asyncio.create_task(_stop(process, grace_s))
         self._stopping.add(task)
         task.add_done_callback(self._stopping.discard)
+        self._loaded.discard(process)
+        if self.slots is not None:
+            self.slots.count = len(self._loaded)
+            task.add_done_callback(lambda _: self._start_loaders())  # so that the two never use memory together
         return asyncio.shield(task)
 
     async def close(self) -> None:
         """Stop the loading and idle processes, and wait for all to exit."""
-        if self._loader is not None and self._loader.cancel():
-            await asyncio.wait({self._loader})
+        self._size = 0
+        self._waiters.clear()
+        if loaders := {loader for loader in self._loaders if loader.cancel()}:
+            await asyncio.wait(loaders)
         for process in list(self._idle):
-            self._retire(process)
+            self._on_idle(process)
         await asyncio.gather(*self._stopping)
 
-    def _retire(self, process: JobProcess) -> None:
+    def _on_idle(self, process: JobProcess) -> None:
+        """Stop an unused process, unless it is permanent and still running."""
         self._idle.pop(process).cancel()
-        self.stop(process, _EXIT_S)
+        if self._size and process.is_alive:
+            self._offer(process)
+        else:
+            self.stop(process, _EXIT_S)
 
 
 async def _stop(process: JobProcess, grace_s: float) -> str:
@@ -196,6 +286,7 @@ class _IsolatedHandler:
         self.name = job.name
         self.envelope_versions = job.envelope_versions
         self.job = job
+        self.process_slots = pool.slots
         self._pool = pool
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
@@ -205,7 +296,7 @@ class _IsolatedHandler:
         """Run the job in an idle or new child process. Return None without running it if its lease is not valid."""
         reused = self._pool.reuse()
         try:
-            process = reused or await self._pool.wait(guard.worker_name)
+            process = reused or await self._pool.wait()
         except OSError as exc:
             _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
             return _REFUSED if isinstance(exc, _StartRefused) else OWN_FAULT
@@ -228,9 +319,9 @@ class _IsolatedHandler:
             guard.on_child_assigned()
             if guard.is_stopping:  # since the confirm function started
                 guard.announce_stop()
-        return await self._run(process, context)
+        return await self._run(process, context, guard.worker_name)
 
-    async def _run(self, process: JobProcess, context: Context) -> Outcome:
+    async def _run(self, process: JobProcess, context: Context, worker_name: str | None) -> Outcome:
         """Run an attempt. If its process must be killed, return only once it is dead, so no retry overlaps it."""
         cancellation = asyncio.timeout(None)
         try:
@@ -239,7 +330,7 @@ class _IsolatedHandler:
                 _expire_when_cancelled(cancellation, context),
                 asyncio.timeout(self.job.timeout_of(context._lease)),
             ):
-                await process.channel.send_lease(context._lease)
+                await process.channel.send_lease(context._lease, worker_name)
                 outcome = await process.channel.receive_outcome()
         except TimeoutError:
             await self._pool.stop(process)

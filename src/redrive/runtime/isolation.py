@@ -422,6 +422,11 @@ def mark_as_child(hello: bytes = b"") -> None:
     _child.set()
 
 
+def is_child() -> bool:
+    """Return whether this process is a worker's isolated child."""
+    return _child.is_set()
+
+
 def check_not_in_child() -> None:
     """Raise :class:`ConfigError` in an isolated child, where importing the application must not start a worker."""
     if _child.is_set():

@@ -42,17 +42,18 @@ class JobChannel:
             line += chunk
         return json.loads(line)
 
-    async def send_lease(self, lease: Lease) -> None:
+    async def send_lease(self, lease: Lease, worker_name: str | None) -> None:
         """Ask the child to run an attempt."""
         fields = [{"base64": base64.b64encode(item).decode()} if isinstance(item, bytes) else item for item in lease]
-        await self.send([lease.is_sensitive, *fields])
+        await self.send([worker_name, lease.is_sensitive, *fields])
 
-    async def receive_lease(self) -> Lease:
-        """Wait for the next attempt to run."""
-        is_sensitive, *fields = await self.receive()
-        return (SensitiveLease if is_sensitive else Lease)._make(
+    async def receive_lease(self) -> tuple[Lease, str | None]:
+        """Wait for the next attempt to run, and return it with the name of the worker."""
+        worker_name, is_sensitive, *fields = await self.receive()
+        lease = (SensitiveLease if is_sensitive else Lease)._make(
             base64.b64decode(value["base64"]) if isinstance(value, dict) else value for value in fields
         )
+        return lease, worker_name
 
     async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:
         """Report an attempt's outcome to the worker, with the child's resident memory if it has a limit."""

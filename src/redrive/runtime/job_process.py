@@ -8,14 +8,12 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
 import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final
 
 from redrive import logs
 from redrive.domain.delivery import Lease, LeaseKey, lease_key
@@ -24,127 +22,92 @@ from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerError
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx
-from redrive.process import fork, group_killer
 from redrive.process.greenlets import is_patched
 from redrive.process.memory import resident_bytes
 from redrive.process.thread_handle import ThreadHandle
 from redrive.process.threads import start_thread
+from redrive.runtime.child_launcher import HAS_TEXT_LOG, ChildLauncher, connect
 from redrive.runtime.child_sampler import ChildSampler, Sampler, serve_samples
 from redrive.runtime.isolation import ChildLaunch
 from redrive.runtime.job_channel import JobChannel
 from redrive.runtime.main_thread import MAIN_THREAD, MainThread
+from redrive.runtime.template_process import CHANNEL_FD, SAMPLES_FD, Template, TemplateChild
 from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
-from redrive.worker.text_log import has_text_log
 lazy from redrive.runtime.internals import AppInternals
-
-_CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
-_SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"
-_WORKER_NAME: Final = "_REDRIVE_JOB_WORKER"
-_HAS_TEXT_LOG: Final = "_REDRIVE_JOB_TEXT_LOG"
-_KILLER_TIMEOUT_S: Final = 5.0
-"""Seconds to wait for the group killer before killing the group directly."""
 
 
 class JobProcess:
     """The worker's handle on a child process, whose process group dies when this handle or the worker does.
 
-    ``launch`` starts a new interpreter, which shares no connection or lock with the worker's threads. If it is None,
-    the child is forked instead, so that it keeps a test's mocks and clock.
+    A ``source`` that is a launch starts a new interpreter, which shares no connection or lock with any other process.
+    A template forks the child. With None, this process forks it, so that it keeps a test's mocks and clock.
     """
 
     def __init__(
-        self, app: AppInternals, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None, worker_name: str | None
+        self,
+        app: AppInternals,
+        jobs: Mapping[str, JobHandler],
+        launcher: ChildLauncher,
+        source: ChildLaunch | Template | None,
     ) -> None:
-        """Start the child in the process group of a watchdog, which kills the group if this process dies."""
         self.job_count = 0
         """The number of attempts that the child has finished."""
-        with contextlib.ExitStack() as parent_resources, contextlib.ExitStack() as child_resources:
-
-            def connect() -> tuple[socket.socket, socket.socket]:
-                parent_end, child_end = socket.socketpair()
-                fork.register_after_fork(parent_end, fork.detach)
-                return parent_resources.enter_context(parent_end), child_resources.enter_context(child_end)
-
-            self._lifeline, killer_stdin = connect()
-            self._socket, channel = connect()
+        self.exit_status: int | None = None
+        """The child's exit status, once :meth:`stop` has found it."""
+        self._launcher = launcher
+        with contextlib.ExitStack() as resources, contextlib.ExitStack() as child_resources:
+            self._socket, channel = connect(resources, child_resources)
             self.channel = JobChannel(self._socket)
-            sampler_socket, samples = connect()
+            sampler_socket, samples = connect(resources, child_resources)
             self.sampler = ChildSampler(sampler_socket)
-            self._killer = subprocess.Popen(  # noqa: S603 - the command is our own
-                [sys.executable, "-I", "-S", group_killer.__file__], stdin=killer_stdin.fileno(), process_group=0
-            )
-            parent_resources.callback(self._kill_group)
-            self._child: subprocess.Popen[bytes] | _ForkedProcess
-            if launch is None:
-                self._child = _ForkedProcess(partial(serve, app, jobs, channel, samples), self._killer.pid)
+            self._child: subprocess.Popen[bytes] | TemplateChild | _ForkedProcess
+            if source is None:
+                self._child = _ForkedProcess(partial(serve, app, jobs, channel, samples))
+            elif isinstance(source, Template):
+                self._child = TemplateChild(source, resources, channel, samples)
             else:
-                handshake_socket, parent_pipe = connect()
-                self._child = subprocess.Popen(  # noqa: S603
-                    list(launch.command(parent_pipe.fileno())),
-                    pass_fds=(parent_pipe.fileno(), channel.fileno(), samples.fileno()),
-                    env={
-                        **os.environ,
-                        **launch.environment,
-                        _CHANNEL_FD: str(channel.fileno()),
-                        _SAMPLES_FD: str(samples.fileno()),
-                        _WORKER_NAME: worker_name or "",
-                        _HAS_TEXT_LOG: "1" if has_text_log() else "",
-                    },
-                    stdin=subprocess.DEVNULL,
-                    process_group=self._killer.pid,
-                )
-                child_resources.close()
-                with contextlib.suppress(OSError):  # the channel reports an early exit
-                    handshake_socket.sendall(launch.hello)
-            self._resources = parent_resources.pop_all()
+                self._child = launcher.spawn(source, {CHANNEL_FD: channel, SAMPLES_FD: samples}, resources)
+            self._resources = resources.pop_all()
+
+    async def load(self) -> None:
+        """Wait until the child can run jobs. Raise :class:`ConnectionError` if it exits first."""
+        if isinstance(self._child, TemplateChild):
+            await self._child.wait_for_fork()
+        self._launcher.watch(self._child.pid)
+        await self.channel.receive()
 
     @property
     def is_alive(self) -> bool:
         """Whether the child is still running."""
         return self._child.poll() is None
 
-    @property
-    def exit_status(self) -> int | None:
-        """The child's exit status, or None while it runs."""
-        return self._child.poll()
-
     def stop(self, grace_s: float = 0.0) -> str:
         """Give the child ``grace_s`` seconds to exit, kill it and its descendants, and describe its exit. Blocks."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
         deadline = time.monotonic() + grace_s
-        while self.is_alive and time.monotonic() < deadline:
+        while time.monotonic() < deadline and self.is_alive:
             time.sleep(0.005)
-        self._resources.close()
-        self._child.kill()  # in case it has left the group
-        while (status := self._child.poll()) is None:
-            time.sleep(0.005)
+        with self._resources:
+            if self._child.pid:
+                self._launcher.kill(self._child.pid)
+            self._child.kill()  # in case it has left the group
+            status = self.exit_status = self._child.wait()
+        if status is None:
+            return "an unknown status"
         return f"signal {-status} ({signal.strsignal(-status)})" if status < 0 else f"status {status}"
-
-    def _kill_group(self) -> None:
-        """Kill the child's process group through its watchdog process (``_killer``), then directly as a fallback.
-
-        The watchdog kills the group when its standard input, the ``_lifeline`` socket, closes.
-        """
-        with contextlib.suppress(OSError):
-            self._lifeline.shutdown(socket.SHUT_WR)
-            self._lifeline.settimeout(_KILLER_TIMEOUT_S)
-            self._lifeline.recv(1)  # returns when the killer has exited
-        with contextlib.suppress(OSError):
-            os.killpg(self._killer.pid, signal.SIGKILL)  # the ID cannot be reused until the wait below
-        self._killer.wait()
 
 
 class _ForkedProcess:
     """A forked child, with the methods of ``Popen`` that :class:`JobProcess` uses."""
 
-    def __init__(self, run: Callable[[], Coroutine[None, None, None]], group: int) -> None:
+    def __init__(self, run: Callable[[], Coroutine[None, None, None]]) -> None:
         decimal_context = decimal.getcontext()
 
         def main() -> None:
-            os.setpgid(0, group)
+            os.setpgid(0, 0)
             decimal.setcontext(decimal_context)
             MainThread().run(run(), None)
             children.exit_child()
@@ -152,6 +115,7 @@ class _ForkedProcess:
         self._process = multiprocessing.get_context("fork").Process(target=main)
         with ThreadPoolExecutor(1) as executor:  # a new thread has no event loop or thread-local connections
             executor.submit(self._start).result()
+        self.pid = self._process.pid or 0
 
     def _start(self) -> None:
         # A test suite that turns warnings into errors would fail here, after the child has started.
@@ -165,15 +129,20 @@ class _ForkedProcess:
     def kill(self) -> None:
         self._process.kill()
 
+    def wait(self) -> int:
+        while (status := self.poll()) is None:
+            time.sleep(0.005)
+        return status
+
 
 def is_job_process() -> bool:
     """Return whether this process was started to run isolated jobs, and has not taken its channel yet."""
-    return _CHANNEL_FD in os.environ
+    return CHANNEL_FD in os.environ
 
 
 def inherited_channel() -> socket.socket | None:
     """Return the socket to the worker, if this process was started to run its isolated jobs."""
-    fd = os.environ.pop(_CHANNEL_FD, None)
+    fd = os.environ.pop(CHANNEL_FD, None)
     return None if fd is None else socket.socket(fileno=int(fd))
 
 
@@ -183,15 +152,15 @@ async def serve(
     """In the child, run the attempts that the worker sends until it closes the socket."""
     channel, loop_thread, stopping = JobChannel(sock), ThreadHandle(), threading.Event()
     running: dict[LeaseKey, Sampler] = {}
-    worker_name = os.environ.pop(_WORKER_NAME, None) or None
-    worker_has_text_log = bool(os.environ.pop(_HAS_TEXT_LOG, None))
+    max_memory = app.worker_settings.max_memory
+    worker_has_text_log = bool(os.environ.pop(HAS_TEXT_LOG, None))
     main_thread = None if is_patched() else MAIN_THREAD.get()  # gevent's threads already share the main one
     for job in jobs.values():
         job.has_text_log = lambda: worker_has_text_log
         if main_thread is not None:
             job._threads = lambda: main_thread
     if samples is None:  # only a forked child is given the socket itself
-        samples = socket.socket(fileno=int(os.environ.pop(_SAMPLES_FD)))
+        samples = socket.socket(fileno=int(os.environ.pop(SAMPLES_FD)))
     start_thread(partial(serve_samples, samples, running, stopping), "redrive-samples")
 
     def sample(task: asyncio.Task[None], job: JobHandler, guard: _ChildLeaseGuard) -> StackSample:
@@ -201,25 +170,25 @@ async def serve(
     with sock, scopes.worker_scope(app.flask_app), contextlib.suppress(ConnectionError):
         await channel.send("ready")
         while True:
-            lease = await channel.receive_lease()
+            lease, worker_name = await channel.receive_lease()
             job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease, worker_name, stopping)
+            has_memory_limit = bool(max_memory or (job.prefork and job.prefork.max_memory))
             # A task per attempt keeps one job's context variables from the next.
-            task = asyncio.create_task(_run_attempt(app, job, lease, guard, channel))
+            task = asyncio.create_task(_run_attempt(job, lease, guard, channel, has_memory_limit))
             running[lease_key(lease)] = partial(sample, task, job, guard)
             await task
             running.clear()
 
 
 async def _run_attempt(
-    app: AppInternals, job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel
+    job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel, has_memory_limit: bool
 ) -> None:
     job.timeout_s, job.enforces_timeouts = None, False  # the worker enforces it
     logs.set_log_context(lease)
     scopes.copy_decimal_context()
     outcome = await job.execute(lease, guard)
-    with contextlib.suppress(OSError, ValueError):
-        sys.stdout.flush()  # this process may be killed during its next job
-    await channel.send_outcome(outcome or OWN_FAULT, 0 if app.worker_settings.max_memory is None else resident_bytes())
+    children.flush_output()  # this process may be killed during its next job
+    await channel.send_outcome(outcome or OWN_FAULT, resident_bytes() if has_memory_limit else 0)
 
 
 class _ChildLeaseGuard(LeaseGuard):

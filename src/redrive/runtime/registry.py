@@ -388,11 +388,13 @@ class HandlerRegistry(Producer):
     @property
     def worker_settings(self) -> WorkerSettings:
         """The settings for this application's workers."""
-        is_threaded = any(
-            (job.isolate or not job.is_async) and self._worker._runs(job.name, job.django_queues)
-            for job in self._handlers.values()
-        )
-        return with_selected_pools(self, self._fit_slots(self._worker._for_threads() if is_threaded else self._worker))
+        settings = self._worker
+        jobs = [job for job in self._handlers.values() if settings._runs(job.name, job.django_queues)]
+        if any((job.isolate or not job.is_async) and job.prefork is None for job in jobs):
+            settings = settings._for_threads()
+        if any(job.outlasts_drain for job in jobs):
+            settings = settings._with_full_drain()
+        return with_selected_pools(self, self._fit_slots(settings))
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:

@@ -46,6 +46,7 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.sensitive_sources import check_sensitive_sources
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
+from redrive.runtime.template_process import is_template, serve_forks
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.services import DeclaredServices
@@ -91,6 +92,12 @@ def run(
     even if handlers have left threads running. ``probe_fd`` is the probe server's pipe for progress reports.
     """
     require_unix("running a worker")
+    if is_template():
+        preload_modules()
+        loop_factory()  # imports uvloop once for all children
+        select_handlers(app)
+        serve_forks(app, partial(run, app, solo=solo, owned=owned))
+        return None
     drain_s = app.worker_settings.drain_s
 
     async def main(signals: StopSignals) -> BurstResult | None:

@@ -64,6 +64,12 @@ def exit_child(exc: BaseException | None = None) -> NoReturn:
         os._exit(status)
 
 
+def flush_output() -> None:
+    """Write buffered output, which a kill would lose and a fork would duplicate."""
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()
+
+
 def _block_signals() -> None:
     # The parent may signal the child before the child has reset its handlers.
     _fork_state.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if _original_handlers else None

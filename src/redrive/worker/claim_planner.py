@@ -4,7 +4,7 @@ import asyncio
 import math
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Lease
@@ -14,6 +14,7 @@ from redrive.domain.ports import ClaimResult, Prefetch
 from redrive.worker.batch_size import BatchSize
 from redrive.worker.overflow import OverflowRoom, overflow_room
 from redrive.worker.prefetch import Prefetcher
+from redrive.worker.prefork import ProcessSlots
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import Siblings
 from redrive.worker.slots import Slots
@@ -35,6 +36,7 @@ _FLOWS_PER_SEARCH: Final = 256
 _JOBS: Final = ("", "jobs")
 _WEBHOOKS: Final = ("", "webhooks")
 _ISOLATED: Final = ("", "isolated jobs")
+_FORKED: Final = ("", "forked jobs")
 
 Routes = Sequence[tuple[str, int]]
 
@@ -56,7 +58,7 @@ class ClaimPlan(NamedTuple):
     @property
     def omits_jobs(self) -> bool:
         """Whether the worker has no room for some or all jobs."""
-        return _JOBS in self.omitted
+        return _JOBS in self.omitted or _FORKED in self.omitted
 
 
 class ClaimPlanner:
@@ -81,7 +83,10 @@ class ClaimPlanner:
         self._siblings = siblings
         handlers = {handler for handler, _ in routes}
         self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
-        self._isolated_handlers = {name for name, job in slots.stuck.jobs.items() if job.isolate}
+        self._isolated_handlers = {
+            name for name, job in slots.stuck.jobs.items() if job.isolate
+        } - slots.processes.keys()
+        self._process_slots = set(slots.processes.values())
         built_in_routes = tuple(route for route in routes if not runs_user_code(route[0]))
         self._spare_routes = built_in_routes if settings.spare_slots is None else routes
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
@@ -127,6 +132,8 @@ class ClaimPlanner:
     @property
     def is_prefetching(self) -> bool:
         """Whether the next claim may exceed the free slots."""
+        if self._slots.processes:  # a job must not be leased before it has a process
+            return False
         return self.prefetcher.target > 0 and not self.should_pace and self._sibling_room() > 0
 
     def routes(self) -> Routes:
@@ -166,6 +173,7 @@ class ClaimPlanner:
         count, excluded = self._slots.spare_slot_request()
         # By default, handlers that run application code may not exceed the configured number of slots.
         routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
+        routes = [route for route in routes if handler_of(route) not in self._slots.processes]
         size = self._within_cleanup_limit(count)
         plan = ClaimPlan(size, self._within_limits(routes), excluded, partial=True)
         return self._limit_isolated(plan) if size else None
@@ -205,12 +213,12 @@ class ClaimPlanner:
         self._attempt_s += (duration_s - self._attempt_s) / 32
         if omitted := self._last_plan.omitted:
             webhook_scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
-            if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS, _ISOLATED)):
+            if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS, _ISOLATED, _FORKED)):
                 self.new_room.set()
 
     def jobs_reopened(self) -> bool:
         """Return whether the last claim left out jobs for lack of capacity, and a job could start now."""
-        return self._last_plan.omits_jobs and self._job_capacity() > 0
+        return _JOBS in self._last_plan.omitted and self._job_capacity() > 0
 
     def _is_drained(self, plan: ClaimPlan) -> bool:
         """Return whether ``plan`` would probably find nothing, because a recent claim emptied all that it covers."""
@@ -248,10 +256,31 @@ class ClaimPlanner:
         else:
             routes = [route for route in routes if route[0] != WEBHOOK]
             omitted.add(_WEBHOOKS)
+        if self._slots.processes:
+            usable_room = self._process_room(starting_count, min(size_limits) // 2 if bulk else 0)
+            routes = self._with_forked_routes(routes, usable_room.keys())
+            size_limits += usable_room.values()
+            if len(usable_room) < len(self._process_slots):
+                omitted.add(_FORKED)
         if not routes and (omitted or self._slots.stuck.entries):
             return None
         size = min(size_limits) if _JOBS in omitted else self._within_cleanup_limit(min(size_limits))
         return self._limit_isolated(ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk))
+
+    def _process_room(self, starting_count: int, minimum: int) -> dict[ProcessSlots, int]:
+        """Return how many jobs each set of forked processes can start, if that exceeds ``minimum``."""
+        sibling_room = self._sibling_room()
+        rooms = {slots: min(slots.count - slots.used, sibling_room) - starting_count for slots in self._process_slots}
+        return {slots: room for slots, room in rooms.items() if room > minimum}
+
+    def _with_forked_routes(self, routes: Routes, usable: Container[ProcessSlots]) -> Routes:
+        """Return ``routes`` with exactly those forked handlers whose processes are ``usable``."""
+        processes, planned = self._slots.processes, set(routes)
+        return [
+            route
+            for route in self.routes()
+            if (route in planned if (slots := processes.get(handler_of(route))) is None else slots in usable)
+        ]
 
     def _plan_prefetch(self) -> ClaimPlan | None:
         """Plan a claim that fills the free slots and replenishes the prefetched jobs. None means wait."""
@@ -296,6 +325,7 @@ class ClaimPlanner:
             for entry in slots.running.values()
             if entry.lease.handler != WEBHOOK
             and entry not in slots.stuck.entries
+            and entry.lease.handler not in slots.processes
             and not (slots.http_only and is_http_job(entry.lease.handler))
         )
         room = overflow_room(

@@ -75,6 +75,7 @@ from redrive.worker.stack_capture import capture, task_package
 from redrive.worker.threads import Threads
 lazy from redrive import logs
 lazy from redrive.worker import checkpoints, text_log
+lazy from redrive.worker.prefork import Prefork
 
 _log = logging.getLogger("redrive.jobs")
 _LEASE_GONE: Final = sentinel("_LEASE_GONE")
@@ -192,6 +193,10 @@ class JobHandler:
         self.confirm = confirm
         self.idempotent = idempotent
         self.isolate = isolate
+        self.prefork: Prefork | None = None
+        """With ``isolate``, runs the jobs in a fixed number of forked processes, outside the worker's slots."""
+        self.outlasts_drain = False
+        """Whether a stopping worker waits for the jobs however long they take, unless its drain time is set."""
         self.store_result = store_result
         self._is_declared_sensitive = sensitive
         self.has_secrets: Callable[[], bool] = lambda: False

@@ -26,6 +26,13 @@ class _FittedSlots(_DefaultValue):
     overflow: int
 
 
+class DefaultDrain(float):
+    """A drain time that the user has not chosen."""
+
+
+DRAIN_S: Final = DefaultDrain(20)
+_FULL_DRAIN_S: Final = DefaultDrain(7 * 86_400)
+"""Stands for no limit, because timers need a finite time."""
 SLOTS: Final = _DefaultValue(100)
 SYNC_HANDLER_SLOTS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
@@ -52,7 +59,8 @@ class WorkerSettings:
             dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
         reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
         poll_s: Maximum interval between claims when idle. Defaults to 5 s.
-        drain_s: Time allowed for running attempts to finish at shutdown. Defaults to 20 s.
+        drain_s: Time allowed for running attempts to finish at shutdown. Defaults to 20 s, or to a week if the
+            worker runs Celery tasks.
         threads: Number of threads for sync handlers. Defaults to one per slot. With fewer, a leased job may wait for a
             thread. If it is paused or the worker drains first, it is requeued without using an attempt.
         retry_share: Fraction of claimed work reserved for retries and replays while first attempts are also waiting.
@@ -107,7 +115,7 @@ class WorkerSettings:
         lease_s: float | timedelta | str = 30.0,
         reap_s: float | timedelta | str = 1.0,
         poll_s: float | timedelta | str = 5.0,
-        drain_s: float | timedelta | str = 20.0,
+        drain_s: float | timedelta | str = DRAIN_S,
         threads: int | None = None,
         retry_share: float = 0.25,
         solo_children: int | None = None,
@@ -129,7 +137,7 @@ class WorkerSettings:
         set_field(self, "lease_s", seconds(lease_s, "lease"))
         set_field(self, "reap_s", seconds(reap_s, "reap"))
         set_field(self, "poll_s", seconds(poll_s, "poll"))
-        set_field(self, "drain_s", seconds(drain_s, "drain"))
+        set_field(self, "drain_s", drain_s if isinstance(drain_s, DefaultDrain) else seconds(drain_s, "drain"))
         set_field(self, "threads", threads)
         set_field(self, "retry_share", retry_share)
         set_field(self, "solo_children", solo_children)
@@ -205,6 +213,10 @@ class WorkerSettings:
     def _for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
         return replace(self, slots=SYNC_HANDLER_SLOTS) if self._has_default_slots and self.threads is None else self
+
+    def _with_full_drain(self) -> WorkerSettings:
+        """Return these settings with enough drain time for any job to finish, unless the drain time is set."""
+        return replace(self, drain_s=_FULL_DRAIN_S) if isinstance(self.drain_s, DefaultDrain) else self
 
     def _fitted_to(self, connections: int, *, overflow: int = 0) -> WorkerSettings:
         """Lower the default slots so that each job has one of ``connections``, up to ``overflow`` in overflow slots."""

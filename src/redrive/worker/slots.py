@@ -34,6 +34,7 @@ from redrive.worker import scopes
 from redrive.worker.blocks import Account, BlockedDestinations
 from redrive.worker.failure_log import receipt_for
 from redrive.worker.outcomes import HANDLER_FAILED, error_name
+from redrive.worker.prefork import ProcessSlots
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts, running_s
 from redrive.worker.tally import WorkerStatistics
@@ -87,6 +88,13 @@ class Slots:
         self._http_job_count = 0
         self._ledger = ledger
         self._handlers = dict(handlers)
+        self.processes: dict[str, ProcessSlots] = {
+            name: slots for name, handler in handlers.items() if (slots := getattr(handler, "process_slots", None))
+        }
+        """The slots of each handler that uses forked processes instead of the regular slots."""
+        self._forked_count = 0
+        for process_slots in self.processes.values():
+            process_slots.on_added = child_assigned
         self._close = close
         """Queues an attempt's outcome to be recorded in the ledger."""
         self._on_empty = emptied
@@ -116,7 +124,7 @@ class Slots:
     @property
     def free(self) -> int:
         """The number of free regular slots. Attempts stuck past their timeout or in webhook slots do not use one."""
-        in_other_slots = self.in_webhook_slots + min(self._http_job_count, self.http_only)
+        in_other_slots = self.in_webhook_slots + min(self._http_job_count, self.http_only) + self._forked_count
         return self._count - len(self.running) + len(self.stuck.entries) + in_other_slots
 
     @property
@@ -136,8 +144,8 @@ class Slots:
 
     @property
     def handlers(self) -> int:
-        """The number of attempts running application code, including timed-out threads."""
-        return sum(runs_user_code(entry.lease.handler) for entry in self.running.values())
+        """The number of attempts running application code in slots, including timed-out threads."""
+        return sum(runs_user_code(entry.lease.handler) for entry in self.running.values()) - self._forked_count
 
     def spare_slot_request(self) -> tuple[int, list[tuple[str, str]]]:
         """Return how many spare slots to fill, and the ``(handler, destination)`` pairs to exclude.
@@ -208,6 +216,9 @@ class Slots:
                             self.webhooks.add(lease)
                     elif self.http_only and is_http_job(lease.handler):
                         self._http_job_count += 1
+                    elif lease.handler in self.processes:
+                        self._forked_count += 1
+                        self.processes[lease.handler].used += 1
                     entry.task = loop.create_task(self._execute(entry))
                     started.append(entry)
                 del self._granted[key]
@@ -266,6 +277,9 @@ class Slots:
                 self.webhooks.remove(entry.lease)
         elif self._http_job_count and is_http_job(entry.lease.handler) and entry.key in self.running:
             self._http_job_count -= 1
+        elif entry.lease.handler in self.processes and entry.key in self.running:
+            self._forked_count -= 1
+            self.processes[entry.lease.handler].used -= 1
         if duration_s >= LONG_ATTEMPT_S and entry.lease.handler in self.stuck.jobs:
             self.long_ended.append((entry, duration_s))
         self.running.pop(entry.key, None)

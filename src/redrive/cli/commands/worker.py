@@ -35,6 +35,7 @@ lazy from redrive.runtime.probe_server import serve_probes
 lazy from redrive.runtime.reloader import run_with_reload
 lazy from redrive.runtime.selection import select_handlers, unknown_pool_warnings
 lazy from redrive.runtime.supervisor import Supervisor, stop_with_parent
+lazy from redrive.runtime.template_process import is_template
 lazy from redrive.webhooks.model import count_destinations
 lazy from redrive.worker.error_details import package_of
 lazy from redrive.worker.queues.broker import TicketBroker
@@ -196,7 +197,7 @@ def _serve_probes(
 
 def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
     """Drain when the parent closes ``pipe``. The drain time is read lazily, after the application is imported."""
-    if pipe is not None:
+    if pipe is not None and not is_template():  # a template must not start a thread
         stop_with_parent(pipe, lambda: session.drain_s)
 
 
