@@ -69,7 +69,7 @@ TOPICS = {
     "sweeps": r"sweeps\.|runtime\.sweep_handlers",
     "webhooks": r"(webhooks|endpoints)\.|runtime\.webhook_registry|.*\.(publish\w*|endpoints|Publication)$",
     "jobs": r"jobs\.(?!producer\.producer)|worker\.(?!settings|queues)"
-    r"|runtime\.(\w+_)?registry|domain\.(policy|identity|outcome|results|schedule|signals|timing)"
+    r"|runtime\.(\w+_)?registry|domain\.(failure\b|policy|identity|outcome|results|schedule|signals|timing)"
     r"|ledger\.tables\.batches|.*\.enqueue\w*$",
     "replays": r"operations\.(replays|recover|bulk|dead_letters|correct)\."
     r"|ledger\.tables\.replay_plans|domain\.recovery",

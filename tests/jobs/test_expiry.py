@@ -128,6 +128,7 @@ def test_replay_and_correction_never_expire(shop):
 
 
 @pytest.mark.parametrize("option", ["lock", "sequence"])
+@pytest.mark.critical
 def test_expired_job_frees_its_key_without_a_worker_for_it(shop, option):
     foreign = {"allow_unknown": True, "policy": full_policy(), "expires": "20s", option: "a"}
     first, second = (shop.app.enqueue("unserved", number, **foreign) for number in range(2))

@@ -5,7 +5,7 @@
 SELECT d.delivery_id, d.tenant, d.scope, d.first_queued_at, d.payload, i.payload_hash, d.content_type, d.envelope_version,
        d.handler, l.cause, l.category, l.attempts, a.excerpt, a.location, a.message
 FROM {schema}.delivery d
-JOIN {schema}.identity i ON i.seq = d.seq
+JOIN {schema}.identity i ON i.delivery_id = d.delivery_id
 JOIN {schema}.dead_letter l ON l.seq = d.seq AND l.generation = $2::integer
 LEFT JOIN {schema}.attempt a ON a.seq = d.seq AND a.fence = (
   SELECT max(b.fence) FROM {schema}.attempt b WHERE b.seq = $1::bigint AND b.generation = $2::integer)
