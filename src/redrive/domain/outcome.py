@@ -5,12 +5,15 @@ or an exception message.
 """
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.results import EncodedResult
 from redrive.domain.units import SECOND
+
+Write = Sequence[Any]
+"""A change to the ledger as JSON values. See :mod:`redrive.ledger.lifecycle.outcome_writes`."""
 
 
 class OutcomeKind(enum.StrEnum):
@@ -238,6 +241,8 @@ class Outcome:
     """Whether a service may still run the job for ``retry_after_us``. The policy does not cap that wait."""
     exception_text: ExceptionText | None = field(default=None, repr=False, compare=False)
     """The details that a text log adds to the failure's line."""
+    writes: Sequence[Write] | None = field(default=None, repr=False, compare=False)
+    """Changes that commit with the outcome. A permanent failure with a list, even an empty one, needs no callback."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

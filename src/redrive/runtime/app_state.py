@@ -40,6 +40,8 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
     """The base of :class:`~redrive.app.Redrive`, whose constructor sets these attributes."""
 
     check_schemas: bool
+    _handler_loaders: tuple[Callable[[], None], ...] = ()
+    """Functions that register another library's tasks as handlers."""
     _home_module: str
     _retention: RetentionRules | None
     _default_retention: tuple[RetentionRules, int] | None
@@ -192,3 +194,5 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
             return [self._home_module, *modules, *map(package_of, functions)]
 
         import_lazy_modules(application_modules)
+        for load_handlers in self._handler_loaders:
+            load_handlers()

@@ -16,7 +16,7 @@ from redrive.webhooks.payload_cipher import PayloadCipher
 from redrive.webhooks.secrets import SecretUnavailable
 
 _PAGE_SIZE: Final = 500
-_SOURCES: Final = ("callback", "event", "job", "checkpoint", "result")
+_SOURCES: Final = ("callback", "event", "job", "checkpoint", "result", "celery_state")
 """A stored callback can become a job at any time, so callbacks come before jobs."""
 
 
@@ -48,7 +48,7 @@ def _rekey_value(cipher: PayloadCipher, source: str, tenant: str, stored: Any) -
         ciphertext = stored.removeprefix(ENCRYPTED_PREFIX).encode()
         return (
             ENCRYPTED_PREFIX
-            + cipher.rekey("result" if source == "result" else "checkpoint", tenant, ciphertext).decode()
+            + cipher.rekey("checkpoint" if source == "checkpoint" else "result", tenant, ciphertext).decode()
         )
     if ENCRYPTED_TYPE not in stored:  # skip parsing, which fails for a newer release's options
         return stored

@@ -217,6 +217,8 @@ class JobHandler:
         """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
         self.on_final_error: Callable[[str, BaseException], None] | None = None
         """Receives the delivery ID and the exception of an attempt that will not be retried."""
+        self.finish: Callable[[Context, Outcome], Outcome] | None = None
+        """Adapts each outcome to a framework's rules, in the function's process and then in the worker."""
         self.screen: Callable[[Lease], Awaitable[Outcome | None]] | None = None
         """Returns an outcome if a job that a sweep has enqueued must not start."""
         self.screens_all_jobs = False
@@ -316,6 +318,8 @@ class JobHandler:
                     outcome = await call(context, payload, guard)
                 else:
                     outcome = await self._confirm_and_call(call, context, payload, guard)
+            if self.finish is not None and outcome is not None:
+                return self.finish(context, outcome)
             return without_retry(outcome) if is_final and outcome is not None else outcome
         finally:
             RUNNING_JOB.set(None)

@@ -102,13 +102,13 @@ def describe_message(celery_app: Any, message: Any) -> TaskMessage:
         body=to_bytes(arrival.body, message.content_encoding),
         payload=payload,
         body_headers=body_headers,
-        route=_find_route(celery_app, arrival.delivery_info),
+        route=find_route(celery_app, arrival.delivery_info),
         is_redelivered=arrival.is_redelivered,
         received_at=round(arrival.at_s * 1e6),
     )
 
 
-def _find_route(celery_app: Any, delivery_info: Any) -> TaskRoute:
+def find_route(celery_app: Any, delivery_info: Any) -> TaskRoute:
     """Identify a message's queue, because its exchange could copy a replayed task to other queues too."""
     exchange, routing_key = delivery_info.get("exchange"), delivery_info.get("routing_key")
     if not exchange:

@@ -53,7 +53,7 @@ def capture(
     Raises:
         InvalidInput: An argument is invalid, or ``app`` has a broker queue with this name.
     """
-    _check_types(celery_app, app, tenant)
+    check_types(celery_app, app, tenant)
     if not (watch_us := duration_us(watch, "watch")):
         raise InvalidInput("watch must be greater than 0", param="watch")
     if check_slug(name, "name", max_length=80) in app.queues and app.queues[name].kind != _KIND:
@@ -75,7 +75,8 @@ def capture(
     _connect_signals(celery_app, ReportWriter(app, queue, tenant, backup), partial(refuse_collision, app, queue))
 
 
-def _check_types(celery_app: object, app: object, tenant: object) -> None:
+def check_types(celery_app: object, app: object, tenant: object) -> None:
+    """Raise :class:`InvalidInput` unless the arguments are the two applications and an optional function."""
     for param, value, expected in (("celery_app", celery_app, Celery), ("app", app, Redrive)):
         if not isinstance(value, expected):
             raise InvalidInput(
@@ -85,7 +86,7 @@ def _check_types(celery_app: object, app: object, tenant: object) -> None:
             )
     if tenant is not None and not callable(tenant):
         hint = 'for example: tenant=lambda task: task.kwargs.get("tenant_id")'
-        raise InvalidInput("tenant must be a function of the failed task", param="tenant", hint=hint)
+        raise InvalidInput("tenant must be a function of the task", param="tenant", hint=hint)
 
 
 def _connect_signals(celery_app: Celery, writer: ReportWriter, check_start: Callable[[], None]) -> None:

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 
 @dataclass(frozen=True, slots=True)
-class FailedTask:
-    """A Celery task that has failed for good, as the ``tenant`` function of :func:`capture` receives it.
+class TaskCall:
+    """A call of a Celery task, as the ``tenant`` function of :func:`run_on` receives it.
 
     Attributes:
         name: The task's name.
@@ -24,6 +24,11 @@ class FailedTask:
     args: Sequence[Any] = field(repr=False)
     kwargs: Mapping[str, Any] = field(repr=False)
     headers: Mapping[str, Any] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class FailedTask(TaskCall):
+    """A :class:`TaskCall` that has failed for good, as the ``tenant`` function of :func:`capture` receives it."""
 
 
 class TaskRoute(NamedTuple):

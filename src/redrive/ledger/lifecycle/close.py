@@ -31,6 +31,7 @@ from redrive.domain.limits import DEFAULT_BLOCK_US, blocked_until, blocks_destin
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import (
     DRAIN_EXCEEDED,
+    SUCCESS,
     UNCHARGED,
     UNSTARTED,
     WORKER_LOST,
@@ -46,6 +47,7 @@ from redrive.ledger.lifecycle import deadlines, expiry, halt, holds
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.lifecycle.failure_callbacks import enqueue_callback
+from redrive.ledger.lifecycle.outcome_writes import WRITES_REJECTED, try_writes
 from redrive.ledger.lifecycle.reschedule import restore_place
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import adaptive_rate, limit_scopes
@@ -143,6 +145,7 @@ def close_one(
     if is_current_lease(c, row):
         if row.cancel_requested and c.outcome.excerpt and tx.rows(sql("payload_erased_at"), (c.seq,)):
             c = c._replace(outcome=replace(c.outcome, excerpt=None))  # the response may quote the erased payload
+        c = _with_writes_applied(tx, now, c, row)
         retry_state = _retry_state(row)
         if c.outcome.category in UNSTARTED and c.outcome.flags & Flag.TOLD_TO_WAIT:
             ((unstarted,),) = tx.rows(sql("attempts_unstarted"), (c.seq, row.generation, row.attempt))
@@ -174,6 +177,13 @@ def close_one(
             expiry.expire_or_keep(tx, now, c.seq)
         return CompletionStatus.APPLIED
     return _handle_late_outcome(tx, now, c, row)
+
+
+def _with_writes_applied(tx: Tx, now: int, c: AttemptCompletion, row: StateRow) -> AttemptCompletion:
+    """Apply an outcome's writes, and return the outcome to record. A cancellation overrides a failure's writes."""
+    if not c.outcome.writes or (row.cancel_requested and c.outcome.kind not in SUCCESS):
+        return c
+    return c if try_writes(tx, now, c.seq, c.outcome.writes) else c._replace(outcome=WRITES_REJECTED)
 
 
 def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halt.RequeuedGeneration | None:
@@ -357,6 +367,7 @@ def _apply_decision(
             decision.ambiguous,
             completion.outcome.error,
             has_failure_line=completion.has_failure_line,
+            is_handled=completion.outcome.writes is not None and completion.outcome.kind is OutcomeKind.PERMANENT,
         )
     elif decision.disposition is Disposition.CANCELLED:
         record_transition(tx, now, completion.seq, "cancelled", row.generation, completion.fence, decision.category)
@@ -384,10 +395,11 @@ def insert_dead_letter(
     *,
     failed_at: int | None = None,
     has_failure_line: bool = False,
+    is_handled: bool = False,
 ) -> None:
     """Insert a dead letter for the current generation with its failure callback, and announce it after the commit.
 
-    ``failed_at`` is the time at which an imported message failed in its consumer.
+    ``failed_at`` is the time at which an imported message failed in its consumer. ``is_handled`` omits the callback.
     """
     ((attempts, first_at, last_at, on_failure, encoded_options, delivery_id),) = tx.rows(
         sql("attempt_span"), (seq, row.generation)
@@ -416,7 +428,7 @@ def insert_dead_letter(
     if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
     options = options_of(encoded_options)
-    if callback := options.on_failure or on_failure:
+    if not is_handled and (callback := options.on_failure or on_failure):
         enqueue_callback(tx, now, seq, row.generation, row.fence, callback, options)
     last_result = category if error is None else f"{category} ({error})"
     tx.after_commit.append(
@@ -483,7 +495,12 @@ def _handle_late_outcome(tx: Tx, now: int, completion: AttemptCompletion, row: S
     is_current = completion.fence == row.fence and row.disposition != Disposition.LEASED
     policy = load_policy(tx, row.policy_version)
     decision = decide(_retry_state(row), completion.outcome, policy, now, completion.u) if is_current else None
-    if decision is not None and decision.disposition != row.disposition:
+    writes = completion.outcome.writes
+    if (
+        decision
+        and decision.disposition != row.disposition
+        and (not writes or try_writes(tx, now, completion.seq, writes))
+    ):
         finish_waiting(tx, completion.seq, row, decision.disposition, completion.outcome.category, ambiguous=False)
         record_transition(
             tx,

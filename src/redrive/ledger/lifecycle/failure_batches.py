@@ -56,6 +56,8 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
     groups: defaultdict[tuple[object, ...], list[Failure]] = defaultdict(list)
     for completion in failures:
         lease, outcome = completion.lease, completion.outcome
+        if outcome.writes is not None:
+            continue
         if lease is None or blocks_destination(outcome) or not 0 <= (outcome.retry_after_us or 0) <= _MAX_BIGINT:
             continue
         if (policy := policies.get_cached(lease.policy_version)) is None:

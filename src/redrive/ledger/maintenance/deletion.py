@@ -20,6 +20,7 @@ _DELETE_STATEMENTS: Final = (
     "purge_result",
     "purge_progress",
     "purge_checkpoint",
+    "purge_celery_states",
     "purge_job_options",
     "purge_state",
     "purge_delivery",

@@ -175,6 +175,9 @@ class _PurgeRun:
         if self.rules.delivered is not None and not (self.has_more or self.dry_run):
             closed_by, purged_by = self.cutoffs[Disposition.DELIVERED], self._cutoff(self.rules.identity)
             yield from purge_batches(self.ledger, closed_by, purged_by, self.chunk)
+            statement = sql("purge_jobless_celery_states")
+            while self._write(lambda tx, now: tx.run(statement, (closed_by, self.chunk))) == self.chunk:
+                yield
         if self.rules.shortest is not None and not (self.has_more or self.dry_run):
             yield from purge_stacks(self.ledger, self.now)
 

@@ -41,6 +41,9 @@ def erase_page(tx: Tx, now: int, *, early: bool = False) -> bool:
         # In this order, because ledger retention moves a result to the batch member.
         for statement in ("sensitive_erase_results", "sensitive_erase_member_results"):
             tx.run(sql(statement), (int_array(tx, seqs), ERASED_RESULT))
+        tx.run(sql("sensitive_erase_celery_states"), (int_array(tx, seqs),))
+    if early and not entries:
+        tx.run(sql("sensitive_erase_jobless_celery_states"))
     if events := {event_seq for _, _, event_seq in entries if event_seq is not None}:
         # A resend or backfill holds this lock while it adds a delivery, which the next statement then sees.
         tx.rows(sql("purge_event_lock"), (int_array(tx, events),))

@@ -53,7 +53,7 @@ def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[A
             outcome = completion.outcome
             is_plain = outcome.kind in SUCCESS and outcome.excerpt is None and not outcome.flags._value_ & _DUPLICATE
             group = (outcome.kind, outcome.category, outcome.status, outcome.flags._value_)
-            members = groups.setdefault(group, []) if is_plain else []
+            members = groups.setdefault(group, []) if is_plain and not outcome.writes else []
         members.append(completion)
     return groups
 

@@ -16,6 +16,7 @@ SELECT tenant FROM {schema}.delivery
 UNION SELECT tenant FROM {schema}.event WHERE tenant <> ''
 UNION SELECT tenant FROM {schema}.message_tombstone WHERE purged_at IS NOT NULL
 UNION SELECT tenant FROM {schema}.batch
+UNION SELECT tenant FROM {schema}.celery_state
 UNION SELECT tenant FROM {schema}.tenant_schedule
 UNION SELECT tenant FROM {schema}.destination WHERE tenant <> ''
 

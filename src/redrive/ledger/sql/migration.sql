@@ -145,6 +145,7 @@ DROP TABLE IF EXISTS idempotent_handler;
 DROP TABLE IF EXISTS job_result;
 DROP TABLE IF EXISTS job_progress;
 DROP TABLE IF EXISTS job_checkpoint;
+DROP TABLE IF EXISTS celery_state;
 DROP TABLE IF EXISTS job_options;
 DROP TABLE IF EXISTS pending_erasure;
 DROP TABLE IF EXISTS pending_key;

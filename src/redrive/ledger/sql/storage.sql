@@ -11,7 +11,7 @@ WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = '{schema}.le
                   'batch', 'batch_member', 'batch_callback', 'batch_watch',
                   'redrive_item', 'foreign_letter', 'audit', 'worker', 'policy', 'pause', 'gate_event', 'destination',
                   'tenant_minute', 'work_counter', 'handler_period', 'error_stack', 'job_options', 'job_checkpoint',
-                  'foreign_task', 'message_tombstone', 'pending_erasure')
+                  'foreign_task', 'message_tombstone', 'pending_erasure', 'celery_state')
 
 -- name: storage_size (sqlite)
 SELECT page_count * page_size FROM pragma_page_count, pragma_page_size

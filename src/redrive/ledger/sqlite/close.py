@@ -26,7 +26,9 @@ _Claims = defaultdict[int, dict[int, int]]
 def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Record attempt outcomes, and return their results in input order."""
     closed_ids: set[int] = set()
-    successes = [c for c in closings if c.outcome.kind in SUCCESS and c.outcome.excerpt is None]
+    successes = [
+        c for c in closings if c.outcome.kind in SUCCESS and c.outcome.excerpt is None and not c.outcome.writes
+    ]
     if successes and _close_successes(tx, now, successes):
         store_results(tx, successes)
         if len(successes) == len(closings):

@@ -10,12 +10,15 @@ import enum
 import json
 import types
 from collections.abc import Mapping, Sequence
+from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from redrive.domain.policy import ResolvedPolicy
 from redrive.errors import LedgerVersion
 from redrive.ledger import base
 from redrive.ledger.base import EnqueueRequest
+
+_field_hints = cache(get_type_hints)
 
 
 def dump_request(request: EnqueueRequest) -> str:
@@ -78,6 +81,6 @@ def _load(hint: Any, stored: Any) -> Any:
     if isinstance(hint, enum.EnumType):
         return hint(stored)
     if _defaults(hint) is not None:
-        field_hints = get_type_hints(hint)
+        field_hints = _field_hints(hint)
         return hint(**{name: _load(field_hints[name], value) for name, value in stored.items()})
     return stored

@@ -49,7 +49,7 @@ _EXEMPT_TABLES: Final = {
     "runs again only if an operator replays it, and never reaches a removed destination": "dead_letter foreign_letter "
     "foreign_task",
     "affects only unfinished deliveries": "pending_key order_member order_queue order_turn order_wakeup permit "
-    "parked_flow parking_wakeup",
+    "parked_flow parking_wakeup celery_state",
     "only holds work back": "pause endpoint_quota",
     "continues, but reaches only the copy's own and configured databases": "tenant_erasure",
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "

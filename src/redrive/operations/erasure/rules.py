@@ -43,7 +43,7 @@ STEPS: Final = (
         work.erase_deliveries,
         "identity delivery delivery_state attempt generation transition dead_letter repeat repeat_count pending_key "
         "job_result job_progress job_checkpoint job_options order_member order_queue foreign_letter error_stack "
-        "message_tombstone",
+        "message_tombstone celery_state",
     ),
     ErasureStep("events", work.erase_events, "event event_type_use"),
     ErasureStep("replays", replays.erase_replays, "redrive redrive_item"),

@@ -67,7 +67,8 @@ def erase_deliveries(tx: Tx, now: int, erasure: ErasureState) -> bool:
         _erase(tx, now, erasure, deliveries)
     if messages := tx.run(sql("erase_message_tombstones"), (erasure.tenant, erasure.chunk)):
         erasure.leave(remainder("broker_messages", None))
-    return erasure.chunk in (len(deliveries), messages)
+    states = tx.run(sql("erase_celery_states"), (erasure.tenant, erasure.chunk))
+    return erasure.chunk in (len(deliveries), messages, states)
 
 
 def erase_late_deliveries(tx: Tx, now: int, erasure: ErasureState) -> None:

@@ -1,0 +1,83 @@
+"""Registers each of Celery's tasks as a handler, when a worker, console or command needs the handlers."""
+
+import logging
+import warnings
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from celery.app import trace
+from kombu.utils import json as kombu_json
+
+from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
+from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
+from redrive.domain.envelope import CURRENT_VERSION
+from redrive.domain.policy import JOBS
+from redrive.log_redaction import redact_record
+from redrive.process.running_job import IS_SENSITIVE
+from redrive.worker.error_details import package_of
+from redrive.worker.jobs import JobHandler
+
+FAILURE_CALLBACK: Final = "redrive.celery.on_failure"
+_CELERY_LOGGERS: Final = ("app.trace", "backends.base", "utils.dispatch.signal", "worker.request")
+_SENSITIVE_LOG_FIELDS: Final = frozenset({"args", "kwargs", "exc", "traceback", "return_value"})
+
+
+def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
+    """Import Celery's task modules, and register the tasks whose names are not yet in ``registered``."""
+    celery = bridge.celery
+    celery.loader.import_default_modules()
+    celery.finalize()
+    if not registered:
+        trace._install_stack_protection()
+        for name in _CELERY_LOGGERS:
+            logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)
+        register_handler(bridge, FAILURE_CALLBACK, partial(run_failure_callback, bridge))
+    for name in sorted(celery.tasks.keys() - registered):
+        _register_task(bridge, celery.tasks[name])
+        registered.add(name)
+
+
+def register_handler(
+    bridge: CeleryBridge, name: str, function: Callable[..., None], task: Any = None, **options: Any
+) -> JobHandler:
+    """Register a handler that runs Celery's code. Of the ``task_defaults``, only those about stored data apply."""
+    fixed = dict.fromkeys(("timeout", "outcomes", "pool", "expires", "retry_on", "on_failure"))
+    fixed |= {"policy": JOBS, "idempotent": False, "priority": 2, "isolate": not bridge.threads}  # type: ignore[dict-item]
+    bridge.app.handler(name, decoders={CURRENT_VERSION: kombu_json.loads}, **{**fixed, **options})(function)
+    job = bridge.app._handlers[name]
+    job.finish = partial(finish, task, job)
+    return job
+
+
+def _register_task(bridge: CeleryBridge, task: Any) -> None:
+    job = register_handler(
+        bridge,
+        handler_name(task.name),
+        partial(run_task, bridge, task),
+        task,
+        policy=policy_of(task),
+        timeout=task.time_limit or None,
+        sensitive=bridge.is_sensitive(task.name),
+        on_failure=FAILURE_CALLBACK,
+    )
+    job._package = package_of(task.run)
+    task.on_replace = partial(_replace_with_outcome, task.on_replace)
+    if job.is_sensitive:  # this warning quotes a traceback, and the tracer logs the failure anyway
+        warnings.filterwarnings("ignore", "Exception raised outside body", RuntimeWarning)
+
+
+def _replace_with_outcome(on_replace: Callable[[Any], Any], signature: Any) -> Any:
+    if (attempt := RUNNING_ATTEMPT.get()) is not None:
+        attempt.end_body()
+    return on_replace(signature)
+
+
+def _hide_sensitive_data(record: logging.LogRecord) -> bool:
+    """Remove a sensitive task's arguments, result and exception messages from one of Celery's log records."""
+    if not IS_SENSITIVE.get():
+        return True
+    if isinstance(record.args, dict):  # the same dictionary is the record's `data`
+        record.args.update(dict.fromkeys(record.args.keys() & _SENSITIVE_LOG_FIELDS, HIDDEN))
+    return redact_record(record)

@@ -1,0 +1,92 @@
+"""Connects a Celery application to the ledger."""
+
+import threading
+from collections.abc import Callable
+from typing import Any
+from uuid import UUID
+
+from celery import Celery
+
+from redrive.app import Redrive
+from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.results import LedgerBackend
+from redrive.contrib.celery.backend.transport import LedgerTransport
+from redrive.contrib.celery.integration import check_types
+from redrive.contrib.celery.reports import TaskCall
+from redrive.errors import ConfigError
+from redrive.process.argument_types import require_type
+lazy from redrive.contrib.celery.backend.handlers import register_tasks
+
+
+def run_on(
+    celery_app: Celery,
+    app: Redrive,
+    *,
+    tenant: Callable[[TaskCall], str | int | UUID | None] | None = None,
+    sensitive: bool = False,
+    threads: bool = False,
+) -> None:
+    """Send a Celery application's tasks to the ledger, so that ``redrive worker`` runs them.
+
+    Call this in the module that creates the Celery application. It opens no connection, imports no task, and does not
+    read Celery's configuration.
+
+    Args:
+        celery_app: The Celery application.
+        app: The redrive application.
+        tenant: A function that returns the tenant of a :class:`TaskCall`. If it returns None, the job has the tenant of
+            the job that sends it, or else ``default``. If it raises, the task is not sent.
+        sensitive: Encrypt every task's arguments, result and exception with ``secret_keys``, and keep them out of logs.
+            For a single task, set the task option ``sensitive=True``. Off by default.
+        threads: Run tasks in threads instead of child processes. They must then be thread-safe. Off by default.
+
+    Raises:
+        InvalidInput: An argument has the wrong type.
+        ConfigError: One of the applications has already been passed to this function.
+    """
+    check_types(celery_app, app, tenant)
+    require_type(sensitive, bool, "sensitive")
+    require_type(threads, bool, "threads")
+    if hasattr(celery_app, "redrive_bridge") or app._handler_loaders:
+        raise ConfigError(
+            "run_on has already been called for one of these applications",
+            hint="call it once, and give each Celery application its own redrive application",
+        )
+    bridge = celery_app.redrive_bridge = CeleryBridge(celery_app, app, tenant, sensitive, threads)
+    _redirect(bridge)
+    app._handler_loaders = (_HandlerLoader(bridge),)
+
+
+def _redirect(bridge: CeleryBridge) -> None:
+    """Replace the connection for sending, and the result backend. ``celery worker`` still reads the old broker."""
+    celery, connect_to_broker = bridge.celery, bridge.celery.connection_for_write
+
+    def connect(url: str | None = None, **options: Any) -> Any:
+        if url is not None:
+            return connect_to_broker(url, **options)
+        return celery.amqp.Connection(transport=LedgerTransport, transport_options={"bridge": bridge})
+
+    celery.connection_for_write, celery.backend_cls = connect, LedgerBackend
+    # The application may already have sent a task or read a result.
+    celery._pool = celery._backend_cache = None
+    celery._local = threading.local()
+    if "amqp" in vars(celery):
+        celery.amqp._producer_pool = None
+
+
+class _HandlerLoader:
+    """Registers the tasks that have no handler yet."""
+
+    def __init__(self, bridge: CeleryBridge) -> None:
+        self._bridge = bridge
+        self._registered: set[str] = set()
+        self._is_loading = False
+
+    def __call__(self) -> None:
+        if self._is_loading:  # Celery runs Django's system checks, one of which asks for the handlers
+            return
+        self._is_loading = True
+        try:
+            register_tasks(self._bridge, self._registered)
+        finally:
+            self._is_loading = False

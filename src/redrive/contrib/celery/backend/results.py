@@ -1,0 +1,142 @@
+"""Celery's result backend. A task's state follows from its job, unless a row of ``celery_state`` says more."""
+
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from celery import states
+from celery.backends.base import BaseBackend
+from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
+from celery.result import result_from_tuple
+from kombu.exceptions import EncodeError
+from kombu.utils import json as kombu_json
+
+from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, closing_attempt
+from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.domain.delivery import Disposition
+from redrive.domain.identity import to_text
+from redrive.domain.outcome import Category
+from redrive.domain.results import EncodedResult
+from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
+from redrive.errors import JobFailed, ResultUnavailable
+from redrive.ledger.tables.celery_states import CeleryJob, CeleryState, find_state, find_task
+
+_MAX_POLL_S: Final = 0.1
+_LOST: Final = (Category.WORKER_LOST, Category.SHUTDOWN, Category.HANDLER_ERROR)
+
+
+def death_error(delivery_id: str, category: str | None) -> Exception:
+    """Return the exception of a task that has died outside Celery's code."""
+    classes = {Category.HANDLER_TIMEOUT: TimeLimitExceeded} | dict.fromkeys(_LOST, WorkerLostError)
+    text = f"job {delivery_id} was dead-lettered ({category}); for details, run: redrive why {delivery_id}"
+    error: Exception = next((cls for key, cls in classes.items() if key == category), JobFailed)(text)
+    return error
+
+
+class LedgerBackend(BaseBackend):  # type: ignore[misc]
+    """Stores results and states in the ledger."""
+
+    def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
+        super().__init__(app, **{**options, "serializer": "json", "accept": ["json"], "url": "redrive://"})
+        self.bridge: CeleryBridge = app.redrive_bridge
+
+    def mark_as_done(self, *args: Any, **kwargs: Any) -> None:
+        """Store a success. The tracer calls this after the task's body, so it commits with the outcome."""
+        attempt = RUNNING_ATTEMPT.get()
+        if attempt is not None and args[:1] == (attempt.task_id,):
+            attempt.end_body()
+        super().mark_as_done(*args, **kwargs)
+
+    def _store_result(
+        self, task_id: str | None, result: Any, state: str, traceback: str | None = None, request: Any = None, **_: Any
+    ) -> None:
+        if task_id is None:  # update_state in a task that is called directly
+            return
+        task_id, meta, conf = str(task_id), self._get_result_meta(result, state, traceback, request), self.app.conf
+        if conf.task_always_eager or (getattr(request, "is_eager", False) and not conf.task_store_eager_result):
+            self.bridge.eager_states[task_id, "task"] = CeleryState("task", "", "", None, state, self.encode(meta))
+            return
+        attempt = closing_attempt()
+        if attempt is not None and (task_id, state) == (attempt.task_id, states.SUCCESS):
+            attempt.result = self._encode_job_result(task_id, meta.pop("result"))
+            if not (meta["children"] or conf.result_extended):
+                return  # the job holds everything, so its outcome can be recorded in bulk
+        row = self.bridge.new_state(task_id, "task", self.encode(meta), state or states.PENDING)
+        self.bridge.write(("put_state", task_id, *row))
+
+    def _encode_job_result(self, task_id: str, value: object) -> EncodedResult:
+        try:
+            return EncodedResult(self.bridge.new_state(task_id, "task", self.encode(value)).value)
+        except EncodeError:
+            if self.app.conf.result_backend:
+                raise
+            # Without a result backend, Celery lets a task return anything.
+            return EncodedResult(omitted=f"the returned {type(value).__name__} cannot be serialized as JSON")
+
+    def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:
+        job, row = None, self.bridge.eager_states.get((str(task_id), "task"))
+        if row is None and not self.app.conf.task_always_eager:
+            job, row = self.bridge.app.ledger.lookup_sync(lambda tx: find_task(tx, task_id))
+        meta: dict[str, Any] = {"status": states.PENDING, "result": None, "traceback": None, "children": []}
+        if row is not None and not _is_outdated(row, job):
+            meta["status"] = row.status
+            if (text := self.bridge.decrypt(row.tenant, row.value)) is not None:
+                meta = self.meta_from_decoded(meta | kombu_json.loads(text))
+            elif row.status != states.PENDING:
+                meta["result"] = ResultUnavailable(ERASED_RESULT if row.value is None else ENCRYPTED_RESULT)
+        is_forgotten = row is not None and row.status == states.PENDING
+        if job is not None and job.disposition == Disposition.DELIVERED and (job.result or job.omitted):
+            meta |= self._success_of(job)
+        elif job is not None and meta["status"] not in states.READY_STATES and not is_forgotten:
+            if job.disposition == Disposition.DEAD:  # its failure callback has not run yet
+                error = death_error(to_text("dlv", bytes(job.delivery_id)), job.last_category)
+                meta |= {"status": states.FAILURE, "result": error}
+            elif job.disposition == Disposition.CANCELLED or job.last_category == Category.EXPIRED:
+                reason = "revoked" if job.disposition == Disposition.CANCELLED else "expired"
+                meta |= {"status": states.REVOKED, "result": TaskRevokedError(reason)}
+        return meta | {"task_id": task_id}
+
+    def _success_of(self, job: CeleryJob) -> dict[str, Any]:
+        text = self.bridge.decrypt(job.tenant, job.result)
+        value = ResultUnavailable(job.omitted or ENCRYPTED_RESULT) if text is None else kombu_json.loads(text)
+        date_done = job.ended_at and datetime.fromtimestamp(job.ended_at / 1e6, UTC).isoformat()
+        return {"status": states.SUCCESS, "result": value, "traceback": None, "date_done": date_done}
+
+    def wait_for(self, task_id: str, timeout: float | None = None, interval: float = 0.5, **options: Any) -> Any:
+        """Poll until the task is ready. Raises :class:`ResultUnavailable` for a success whose result is unreadable."""
+        meta = super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options)
+        if meta["status"] == states.SUCCESS and isinstance(meta["result"], ResultUnavailable):
+            raise meta["result"]
+        return meta
+
+    def _forget(self, task_id: str) -> None:
+        if self.bridge.eager_states.pop((str(task_id), "task"), None) is None and not self.app.conf.task_always_eager:
+            self.bridge.write(("forget_task", str(task_id)))
+
+    def _save_group(self, group_id: str, result: Any) -> Any:
+        value = self.encode(result.as_tuple())
+        if self.app.conf.task_always_eager:
+            self.bridge.eager_states[group_id, "group"] = CeleryState("group", "", "", None, value=value)
+        else:  # the IDs must outlast the job that saves them
+            row = self.bridge.new_state(group_id, "group", value)._replace(seq=None, value=value)
+            self.bridge.write(("put_state", group_id, *row))
+        return result
+
+    def _restore_group(self, group_id: str) -> dict[str, Any] | None:
+        row = self.bridge.eager_states.get((group_id, "group"))
+        if not self.app.conf.task_always_eager:
+            row = self.bridge.app.ledger.lookup_sync(lambda tx: find_state(tx, group_id, "group"))
+        return None if row is None else {"result": result_from_tuple(kombu_json.loads(row.value), self.app)}
+
+    def _delete_group(self, group_id: str) -> None:
+        self.bridge.eager_states.pop((group_id, "group"), None)
+        if not self.app.conf.task_always_eager:
+            self.bridge.write(("delete_states", group_id, "group"))
+
+
+def _is_outdated(row: CeleryState, job: CeleryJob | None) -> bool:
+    """Return whether a state describes an earlier run of a task that has since been replayed or sent again."""
+    if job is None:
+        return False
+    is_unfinished = job.disposition <= Disposition.LEASED
+    has_own_result = row.status == states.SUCCESS and row.seq == job.seq
+    return is_unfinished and row.status in (states.SUCCESS, states.FAILURE) and not has_own_result

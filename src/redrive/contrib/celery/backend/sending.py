@@ -1,0 +1,118 @@
+"""Enqueues a Celery message as a job: at once, or with the outcome of the task that sends it."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+from celery import signals
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.utils import json as kombu_json
+
+from redrive.contrib.celery.backend.attempt import closing_attempt
+from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.reports import TaskCall
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.celery_message import JSON
+from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.domain.envelope import payload_hash
+from redrive.domain.ordering import key_name
+from redrive.domain.sensitive import is_encrypted
+from redrive.errors import PayloadTooLarge
+from redrive.jobs.producer.inheritance import with_parent_tenant
+from redrive.jobs.producer.job_spec import JobSpec
+from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.lifecycle.outcome_writes import as_repeated
+from redrive.ledger.tables.celery_states import stored_id
+from redrive.ledger.tables.stored_request import dump_request
+
+
+def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> None:
+    """Enqueue a message's payload like ``enqueue``, with its middleware and in the framework's open transaction."""
+    app, task_id = bridge.app, str(payload["headers"]["id"])
+    with app._enqueue_middleware(specs := [_describe_job(bridge, payload, queue)]) as chain:
+        request = _build_request(bridge, task_id, with_parent_tenant(specs)[0])
+        if (attempt := closing_attempt()) is not None:
+            attempt.writes.append(("send_task", task_id, dump_request(request)))
+            results = [EnqueueResult(0, request.items[0].delivery_id, AcceptResult.CREATED)]
+        elif (results := app._submit(request, None))[0].decided is AcceptResult.CONFLICT:  # Celery runs an ID again
+            job = as_repeated(request.items[0])
+            results = app._submit(replace(request, items=[job]), None)
+            if results[0].refusal is None:
+                bridge.write(("put_state", task_id, "job", "", job.tenant, results[0].seq), joins_caller=True)
+        chain.result = app._to_jobs(request.items, results)
+    app._after_write(None, None)
+
+
+def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> JobSpec:
+    headers = payload["headers"]
+    task, handler = bridge.celery.tasks.get(headers["task"]), handler_name(headers["task"])
+    time_limit, _ = headers.get("timelimit") or (None, None)
+    eta, expires = (read_time(bridge, headers.get(name)) for name in ("eta", "expires"))
+    # The ledger ends an expired job without running Celery's code, so the handler checks whenever that code matters.
+    is_observed = "chord" in payload["workflow"] or bool(signals.task_revoked.receivers)
+    can_expire = expires is not None and not is_observed and (expires - (eta or datetime.now(UTC))).total_seconds() > 1
+    attempt = closing_attempt()
+    names = {headers["task"], *_signature_names([payload["args"], payload["kwargs"], payload["workflow"]])}
+    return JobSpec(
+        handler,
+        payload,
+        key=str(headers["id"]),
+        tenant=_find_tenant(bridge, payload) or DEFAULT_TENANT,
+        at=eta,
+        policy=(bridge.app._registered_policy(handler) if task is None else None) or policy_of(task),
+        pool=None if queue == bridge.celery.conf.task_default_queue else queue,
+        timeout=None if time_limit == getattr(task, "time_limit", None) else time_limit or None,
+        expires=expires if can_expire else None,
+        # A workflow's next step carries a task's result, and its first step carries the arguments of all others.
+        sensitive=(attempt is not None and attempt.is_sensitive) or any(map(bridge.is_sensitive, names)),
+    )
+
+
+def read_time(bridge: CeleryBridge, header: str | None) -> datetime | None:
+    """Parse an ``eta`` or ``expires`` header. A naive time is in Celery's time zone."""
+    return maybe_make_aware(maybe_iso8601(header), bridge.celery.timezone) if header else None
+
+
+def _signature_names(value: object) -> Iterator[str]:
+    """Yield the task names of the signatures in a JSON value."""
+    if isinstance(value, dict):
+        if isinstance(value.get("task"), str) and "subtask_type" in value:
+            yield value["task"]
+        value = list(value.values())
+    if isinstance(value, list):
+        for item in value:
+            if isinstance(item, dict | list):
+                yield from _signature_names(item)
+
+
+def _find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
+    """Call the application's function, except for Celery's built-in tasks, whose arguments it does not expect."""
+    headers = payload["headers"]
+    if bridge.tenant is None or headers["task"].startswith("celery."):
+        return None
+    args, kwargs = kombu_json.loads(json.dumps([payload["args"], payload["kwargs"]]))
+    call = TaskCall(name=headers["task"], id=headers["id"], args=args, kwargs=kwargs, headers=headers)
+    return key_name(bridge.tenant(call), "tenant")
+
+
+def _build_request(bridge: CeleryBridge, task_id: str, spec: JobSpec) -> EnqueueRequest:
+    """Prepare the job with Celery's JSON, because the ledger's own would sort the keys of the arguments."""
+    app, body = bridge.app, kombu_json.dumps(spec.payload, separators=(",", ":")).encode()
+    if len(body) > app.max_payload_bytes:
+        raise PayloadTooLarge(
+            f"the message for {spec.handler} is {len(body)} bytes, the limit is {app.max_payload_bytes}",
+            param="payload",
+            hint="raise max_payload_bytes, or pass a reference to the data",
+        )
+    request = app._job_request([replace(spec, payload=None)], True, None)
+    (draft,) = request.items
+    job = draft._replace(
+        delivery_id=stored_id(task_id),
+        possible_ids=(),
+        payload=body,
+        payload_hash=payload_hash(JSON, body),
+        content_type=JSON,
+    )
+    return replace(request, items=[app._encrypt(job) if is_encrypted(draft.content_type) else job])

@@ -1,0 +1,72 @@
+"""The states of Celery's tasks and workflows that a job cannot hold. Rows are found by a task's or group's ID."""
+
+from typing import Any, NamedTuple
+
+from redrive.domain.identity import derive_id
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx, int_array
+
+
+class CeleryState(NamedTuple):
+    """A row of ``celery_state``, without its ID."""
+
+    kind: str
+    """``task`` (its state), ``retry`` (its next message), ``job`` (its latest job, in ``seq``) or ``group``."""
+    part: str
+    tenant: str
+    seq: int | None
+    """The job with which the row is erased and deleted. Without one, ledger retention deletes the row by its age."""
+    status: str = ""
+    value: str | None = None
+    """JSON, which is encrypted like a result if it is sensitive. None once it is erased."""
+
+
+class CeleryJob(NamedTuple):
+    """The latest job of a Celery task."""
+
+    seq: int
+    delivery_id: bytes
+    tenant: str
+    content_type: str
+    disposition: int
+    last_category: str | None
+    result: str | None
+    omitted: str | None
+    """The reason that the job's result is not stored."""
+    ended_at: int | None
+
+
+def stored_id(celery_id: str) -> bytes:
+    """Return the ID of a task's or group's rows, which is also the delivery ID of a task's first job."""
+    return derive_id("celery", str(celery_id))
+
+
+def find_task(tx: Tx, task_id: str) -> tuple[CeleryJob | None, CeleryState | None]:
+    """Return a task's latest job and its stored state, with one statement."""
+    (row,) = tx.rows(sql("celery_task_find"), (stored_id(task_id),))
+    job, state = row[: len(CeleryJob._fields)], row[len(CeleryJob._fields) :]
+    return None if job[0] is None else CeleryJob._make(job), None if state[0] is None else CeleryState._make(state)
+
+
+def find_state(tx: Tx, celery_id: str, kind: str, part: str = "") -> CeleryState | None:
+    """Return one row, or None if it does not exist."""
+    return next(map(CeleryState._make, tx.rows(sql("celery_state_find"), (stored_id(celery_id), kind, part))), None)
+
+
+def put_state(tx: Tx, now: int, celery_id: str, *state: Any) -> None:
+    """Insert or replace the row with the fields of a :class:`CeleryState`."""
+    tx.run(sql("celery_state_put"), (stored_id(celery_id), now, *CeleryState(*state)))
+
+
+def delete_states(tx: Tx, now: int, celery_id: str, kind: str) -> None:
+    """Delete all of an ID's rows of one kind."""
+    tx.run(sql("celery_state_delete"), (stored_id(celery_id), kind))
+
+
+def forget_task(tx: Tx, now: int, task_id: str) -> None:
+    """Delete a task's result. Its state becomes ``PENDING``, even if its job is a dead letter."""
+    job, _ = find_task(tx, task_id)
+    delete_states(tx, now, task_id, "task")
+    if job is not None:
+        tx.run(sql("purge_result"), (int_array(tx, [job.seq]),))
+        put_state(tx, now, task_id, "task", "", job.tenant, job.seq, "PENDING")
