@@ -168,6 +168,24 @@ CREATE TABLE breaker_window (
   CONSTRAINT breaker_window_pkey PRIMARY KEY (destination)
 ) WITH (fillfactor=50);
 
+CREATE TABLE celery_state (
+  state bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+  id bytea NOT NULL,
+  kind text NOT NULL,
+  part text NOT NULL,
+  tenant text NOT NULL,
+  seq bigint,
+  status text NOT NULL,
+  value text,
+  updated_at bigint NOT NULL,
+  CONSTRAINT celery_state_id_kind_part_key UNIQUE (id, kind, part),
+  CONSTRAINT celery_state_pkey PRIMARY KEY (state)
+);
+
+CREATE INDEX celery_state_by_job ON celery_state USING btree (seq, updated_at);
+
+CREATE INDEX celery_state_by_tenant ON celery_state USING btree (tenant);
+
 CREATE TABLE dead_job_feed (
   destination text NOT NULL,
   subscribed_at bigint NOT NULL,

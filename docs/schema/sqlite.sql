@@ -145,6 +145,23 @@ CREATE TABLE breaker_window (
   failed      INTEGER NOT NULL
 , evidence TEXT, search_cursor TEXT, searched_seq INTEGER, search_at INTEGER, healthy_at INTEGER, overloaded_until INTEGER) STRICT, WITHOUT ROWID;
 
+CREATE TABLE celery_state (
+  state      INTEGER NOT NULL PRIMARY KEY,
+  id         BLOB    NOT NULL,  -- derived from the ID of a task or group
+  kind       TEXT    NOT NULL,
+  part       TEXT    NOT NULL,
+  tenant     TEXT    NOT NULL,
+  seq        INTEGER,           -- the job with which the row is erased and deleted, or null if it expires by its age
+  status     TEXT    NOT NULL,
+  value      TEXT,
+  updated_at INTEGER NOT NULL,
+  UNIQUE (id, kind, part)
+) STRICT;
+
+CREATE INDEX celery_state_by_job ON celery_state (seq, updated_at);
+
+CREATE INDEX celery_state_by_tenant ON celery_state (tenant);
+
 CREATE TABLE dead_job_feed (
   destination     TEXT    NOT NULL PRIMARY KEY,
   subscribed_at   INTEGER NOT NULL,
