@@ -35,7 +35,7 @@ def short_jobs(rig: Rig, system: type[Queue], *, has_limit: bool = True, duratio
             queue.set_limit()
         queue.fill(range(backlog))
         with queue.workers(jobs=backlog) as workers:
-            costs = _measure_starts(queue, workers, first, last)
+            costs = {**_measure_starts(queue, workers, first, last), "memory_mb": workers.tree_memory_mb()}
             starts = sorted((start, number) for number, start in enumerate(workers.job_starts) if start)
     elapsed_s = starts[last][0] - starts[first][0]
     work_s = duration_factor * sum(job_duration_s(number) for _, number in starts[first:last])

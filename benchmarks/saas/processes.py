@@ -12,6 +12,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+import psutil
+
 from benchmarks.saas.workers import OPTIONS_VARIABLE, READY_FILE, WorkerOptions
 from benchmarks.scenario import RunFailed
 from benchmarks.support.worker_command import start_times
@@ -47,6 +49,12 @@ class Workers:
     def peak_memory_mb(self) -> float:
         statuses = (Path(f"/proc/{pid}/status").read_text() for pid in self.pids)
         return sum(int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) for status in statuses) * 1024 / 1e6
+
+    def tree_memory_mb(self) -> float:
+        """Return the PSS of the workers and their descendants, which counts each shared page once."""
+        roots = [psutil.Process(pid) for pid in self.pids]
+        processes = [*roots, *(child for root in roots for child in root.children(recursive=True))]
+        return sum(process.memory_full_info().pss for process in processes) / 1e6
 
     def wait_for(self, description: str, condition: Callable[[], object], poll_s: float = POLL_S) -> None:
         """Poll ``condition``. Raises ``RunFailed`` if a worker exits or time runs out."""

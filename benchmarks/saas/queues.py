@@ -133,13 +133,16 @@ class RedriveQueue(PostgresQueue):
     def install(self, url: str) -> None:
         with application(url) as app, psycopg.connect(url, autocommit=True) as connection:
             app.init()
-            for batch in batches(range(HISTORY)):
-                app.enqueue_many([self.spec(n) for n in batch], allow_unknown=True)
+            self.enqueue_history(app)
             with self.workers(jobs=HISTORY, url=url) as workers:
                 workers.wait_for("the history", lambda: not connection.execute(self.unfinished_query.encode()).rowcount)
                 (process,) = workers.processes
                 process.terminate()  # a killed worker would stay registered in every copy
                 process.wait(TIMEOUT_S)
+
+    def enqueue_history(self, app: Redrive) -> None:
+        for batch in batches(range(HISTORY)):
+            app.enqueue_many([self.spec(n) for n in batch], allow_unknown=True)
 
     def worker_command(self) -> Sequence[str]:
         return sys.executable, "-m", "redrive", "worker", "--app", f"{WORKERS}.redrive_app:{self.app_name}"

@@ -48,10 +48,11 @@ def arrivals(numbers: range, rate: float) -> Iterator[int]:
 class Rig:
     """The runner's context, with the receiver and the delay proxies."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, *, needs_node: bool = True) -> None:
         self.context = context
         self.tenants, self.endpoints = context.scaled(TENANTS), context.scaled(ENDPOINTS)
-        self.node: Node = prepare()
+        if needs_node:
+            self.node: Node = prepare()
         self.encryption_key = os.urandom(32)
         variables = {ENCRYPTION_KEY_VARIABLE: base64.b64encode(self.encryption_key).decode()}
         context.stack.enter_context(patch.dict(os.environ, variables))

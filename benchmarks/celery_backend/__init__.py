@@ -1,0 +1,1 @@
+"""A Celery application on redrive, against the same application on RabbitMQ."""
