@@ -22,6 +22,7 @@ from redrive.jobs.producer.registered_policies import is_registered_as_sensitive
 from redrive.ledger.lifecycle.outcome_writes import apply_writes
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.celery_states import CeleryState, find_task
+lazy from redrive.worker.prefork import Prefork
 
 MIN_BUDGET: Final = 100
 """Attempts per job, unless its task allows more. ``max_retries`` may be None, and each ``retry`` call can raise it."""
@@ -61,6 +62,8 @@ class CeleryBridge:
     tenant: Callable[[TaskCall], str | int | UUID | None] | None
     sensitive: bool
     threads: bool
+    prefork: Prefork | None = None
+    """The processes that run the tasks. Set with the first handler, unless they run in threads."""
     eager_states: dict[tuple[str, str], CeleryState] = field(default_factory=lambda: LRUCache(limit=10_000))
     """The states that eager calls have stored, by ID and kind, because those calls never use the ledger."""
 

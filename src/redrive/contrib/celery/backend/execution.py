@@ -23,6 +23,7 @@ from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.results import death_error
 from redrive.contrib.celery.backend.sending import read_time
+from redrive.contrib.celery.backend.time_limits import soft_time_limit
 from redrive.domain.celery_message import JSON
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text
@@ -92,7 +93,10 @@ def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) 
     options = {"app": bridge.celery, "hostname": HOSTNAME, "Info": _TraceInfo}
     try:
         # The guard against result.get() applies to the whole process, so threads cannot have it.
-        with contextlib.nullcontext() if bridge.threads else denied_join_result():
+        with (
+            contextlib.nullcontext() if bridge.threads else denied_join_result(),
+            contextlib.nullcontext() if bridge.threads else soft_time_limit(request, attempt),
+        ):
             value, info, runtime, text = trace.trace_task(
                 task, request.id, request.args, request.kwargs, request.request_dict, **options
             )

@@ -12,6 +12,8 @@ from kombu.utils import json as kombu_json
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
+from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
+from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.policy import JOBS
 from redrive.log_redaction import redact_record
@@ -29,7 +31,14 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
     celery = bridge.celery
     celery.loader.import_default_modules()
     celery.finalize()
+    if bridge.threads:
+        for task in celery.tasks.values():
+            refuse_in_threads(task.name, task.time_limit, task.soft_time_limit)
     if not registered:
+        if bridge.threads:
+            send_signals_from_hooks(bridge)
+        else:
+            bridge.prefork = CeleryPrefork(celery)
         trace._install_stack_protection()
         for name in _CELERY_LOGGERS:
             logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)
@@ -48,6 +57,7 @@ def register_handler(
     bridge.app.handler(name, decoders={CURRENT_VERSION: kombu_json.loads}, **{**fixed, **options})(function)
     job = bridge.app._handlers[name]
     job.finish = partial(finish, task, job)
+    job.prefork, job.outlasts_drain = bridge.prefork, True  # Celery's warm shutdown waits for every task
     return job
 
 

@@ -12,6 +12,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import closing_attempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.contrib.celery.reports import TaskCall
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.celery_message import JSON
@@ -48,7 +49,9 @@ def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) 
 def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> JobSpec:
     headers = payload["headers"]
     task, handler = bridge.celery.tasks.get(headers["task"]), handler_name(headers["task"])
-    time_limit, _ = headers.get("timelimit") or (None, None)
+    time_limit, soft_limit = headers.get("timelimit") or (None, None)
+    if bridge.threads:
+        refuse_in_threads(headers["task"], time_limit, soft_limit)
     eta, expires = (read_time(bridge, headers.get(name)) for name in ("eta", "expires"))
     # The ledger ends an expired job without running Celery's code, so the handler checks whenever that code matters.
     is_observed = "chord" in payload["workflow"] or bool(signals.task_revoked.receivers)
