@@ -278,6 +278,8 @@ def test_only_a_global_admin_can_start_a_sweep(access_rig: ApiRig) -> None:
         job = {"handler": handler, "key": "x", "payload": {"policy": "notes"}, "policy": {}}
         refused = ada.post("/jobs", 422, jobs=[job], allow_unknown=True)
         assert (refused["param"], refused["hint"]) == ("jobs[0].handler", "use POST /sweeps")
+        refused = ada.post("/jobs", 422, jobs=[job | {"handler": "other", "on_failure": handler}], allow_unknown=True)
+        assert refused["param"] == "jobs[0].on_failure"
     nightly = {"cron": "0 2 * * *", "handler": "sweep", "payload": {"policy": "ledger"}, "tenant": "acme"}
     url, ops = access_rig.night.desk.url, Actor("ops", Role.OPERATOR, "api")
     with (

@@ -9,6 +9,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+from redrive.domain.handlers import ALERT, QUEUE_PREFIX, WEBHOOK
 from redrive.domain.payload import canonical_json
 from redrive.domain.pools import DEFAULT_POOL, check_pool
 from redrive.domain.units import TEN_YEARS
@@ -102,6 +103,12 @@ def callback_name(on_failure: object) -> str:
             "on_failure must be a task without using(), or the name of a task or handler",
             param="on_failure",
             hint="register the callback with @app.task, and set its options there",
+        )
+    if name in (WEBHOOK, ALERT) or name.startswith(QUEUE_PREFIX):  # these would send the job's arguments elsewhere
+        raise InvalidInput(
+            f"on_failure cannot be {name!r}, because that name is reserved for a built-in handler",
+            param="on_failure",
+            hint="name a task that publishes the event or sends the message",
         )
     return check_slug(name, "on_failure")
 

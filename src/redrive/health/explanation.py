@@ -167,7 +167,7 @@ def describe_failure(category: str | None, status: int | None = None, handler: s
     if status is not None:
         return f"returned {status}"
     if category == Category.OWN_FAULT:
-        return "hit a fault in a worker (own_fault: see the worker's log)"
+        return "hit a fault in a worker, such as a missing secret or key (own_fault: see the worker's log)"
     return FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 

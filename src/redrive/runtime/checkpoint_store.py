@@ -53,20 +53,27 @@ class LedgerCheckpoints:
         return self._app._cipher.decrypt_json("checkpoint", lease.tenant, stored) if lease.is_sensitive else stored
 
     def _save(self, lease: Lease, value: str, initial: str, tx: Tx, now: int) -> bool:
-        if lease.is_sensitive:
-            cipher = self._app._cipher
-            value = cipher.encrypt_json("checkpoint", lease.tenant, value)
-            if lease.fence > 1:  # the ledger compares stored text, and equal values have different ciphertexts
-                stored = _read_stored(lease, tx)
-                is_unchanged = cipher.decrypt_json("checkpoint", lease.tenant, stored) == initial
-                initial = stored if is_unchanged else NO_CHECKPOINT
-        return bool(tx.rows(sql("checkpoint_save"), (*lease_key(lease), value, initial)))
+        if not lease.is_sensitive:
+            return _replace_stored(lease, value, initial, tx)
+        cipher = self._app._cipher
+        value = cipher.encrypt_json("checkpoint", lease.tenant, value)
+        if _replace_stored(lease, value, NO_CHECKPOINT, tx):
+            return True
+        # The ledger compares stored text, but equal values have different ciphertexts. The refused write has locked
+        # an earlier attempt's row, so that a rekey cannot change it now.
+        stored = _read_stored(lease, tx)
+        is_unchanged = cipher.decrypt_json("checkpoint", lease.tenant, stored) == initial
+        return is_unchanged and _replace_stored(lease, value, stored, tx)
 
 
 def _stop_attempt() -> None:
     if (context := own_job()) is not None:
         context._stop()
     raise StoppedAtCheckpoint
+
+
+def _replace_stored(lease: Lease, value: str, initial: str, tx: Tx) -> bool:
+    return bool(tx.rows(sql("checkpoint_save"), (*lease_key(lease), value, initial)))
 
 
 def _read_stored(lease: Lease, tx: Tx) -> str:

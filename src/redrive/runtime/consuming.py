@@ -68,7 +68,7 @@ class Consumers:
     def _create_consumer(self, app: AppInternals, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, max_bytes = app.ledger, app.max_payload_bytes
         reader = MessageReader(queue, max_bytes)
-        if handler.is_known_sensitive:  # without a key, every message would be rejected as invalid
+        if handler.is_sensitive:  # without a key, every message would be rejected as invalid
             app.cipher.encrypt("payload", "default", b"")
 
         def prepare_delivery(received: ReceivedMessage) -> NewDelivery:

@@ -10,7 +10,7 @@ from redrive.runtime.internals import AppInternals
 def check_sensitive_sources(app: AppInternals) -> None:
     """Raise :class:`ConfigError` if a schedule, cleanup policy or queue stores a sensitive handler's payload."""
     for handler, source, remedy in _unencrypted_sources(app):
-        if (job := app.job_handlers.get(handler)) is not None and job.is_known_sensitive:
+        if (job := app.job_handlers.get(handler)) is not None and job.is_sensitive:
             raise ConfigError(
                 f"handler {handler!r} is sensitive, but {source} would store its payload unencrypted",
                 param="sensitive",

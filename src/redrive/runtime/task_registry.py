@@ -14,7 +14,6 @@ from redrive.domain.sensitive import original_type
 from redrive.domain.values import check_reason
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, UnknownHandler
 from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
-from redrive.jobs.producer.registered_policies import is_registered_as_sensitive
 from redrive.jobs.tasks.names import default_name
 from redrive.jobs.tasks.options import check_options
 from redrive.jobs.tasks.scalar_codec import dump_object
@@ -137,9 +136,7 @@ class TaskRegistry(HandlerRegistry):
             self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
             return
         handler = self._handlers.get(schedule.handler)
-        if schedule.payload and (
-            is_registered_as_sensitive(self.ledger, schedule.handler) if handler is None else handler.is_sensitive
-        ):
+        if schedule.payload and self._settings_of(schedule.handler).is_sensitive:
             raise InvalidInput(
                 f"handler {schedule.handler!r} is sensitive, but a schedule stores its payload unencrypted",
                 param="payload",

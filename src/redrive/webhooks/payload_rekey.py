@@ -16,8 +16,8 @@ from redrive.webhooks.payload_cipher import PayloadCipher
 from redrive.webhooks.secrets import SecretUnavailable
 
 _PAGE_SIZE: Final = 500
-_SOURCES: Final = ("callback", "event", "job", "checkpoint", "result", "celery_state")
-"""A stored callback can become a job at any time, so callbacks come before jobs."""
+_SOURCES: Final = ("callback", "event", "job", "checkpoint", "result", "member", "celery_state")
+"""In this order, because a stored callback can become a job at any time, and a result can move to its batch."""
 
 
 def rekeyed_pages(ledger: Ledger, cipher: PayloadCipher) -> Iterator[tuple[str, list[Row], int]]:
@@ -46,10 +46,8 @@ def _rekey_value(cipher: PayloadCipher, source: str, tenant: str, stored: Any) -
         return cipher.rekey("payload", tenant, bytes(stored))
     if source != "callback":
         ciphertext = stored.removeprefix(ENCRYPTED_PREFIX).encode()
-        return (
-            ENCRYPTED_PREFIX
-            + cipher.rekey("checkpoint" if source == "checkpoint" else "result", tenant, ciphertext).decode()
-        )
+        rekeyed = cipher.rekey("checkpoint" if source == "checkpoint" else "result", tenant, ciphertext)
+        return ENCRYPTED_PREFIX + rekeyed.decode()
     if ENCRYPTED_TYPE not in stored:  # skip parsing, which fails for a newer release's options
         return stored
     (job,) = (request := load_request(stored)).items

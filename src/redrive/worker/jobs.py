@@ -242,14 +242,6 @@ class JobHandler:
         return self._is_declared_sensitive or self.has_secrets()
 
     @property
-    def is_known_sensitive(self) -> bool:
-        """:attr:`is_sensitive`, or False if an annotation is undefined, because one task must not stop a worker."""
-        try:
-            return self.is_sensitive
-        except ConfigError:
-            return False
-
-    @property
     def envelope_versions(self) -> frozenset[int]:
         return self.decoders.versions
 
@@ -274,7 +266,7 @@ class JobHandler:
             self.on_failure,
             self.pool,
             self.priority,
-            self.is_known_sensitive,
+            self.is_sensitive,
             self.expires_us,
         )
 
@@ -309,7 +301,7 @@ class JobHandler:
         if lease.fence > 1 and self._control is not None and lease.handler in self._control.checkpoints.handlers:
             context._saved = await self._control.checkpoints.load_async(lease)  # so that `saved` does not block
         HANDLER.set(self.name)
-        if lease.is_sensitive or self.is_known_sensitive:
+        if lease.is_sensitive or self.is_sensitive:
             IS_SENSITIVE.set(True)
         RUNNING_JOB.set(weakref.ref(context))
         try:

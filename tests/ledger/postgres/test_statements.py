@@ -264,7 +264,7 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "hold_destinations": ([], {HELD, "delivery_pkey"}),
     "leases": ([NOW], {ENDS}),
     "outstanding": ([7], {READY, ENDS}),
-    "reap_ages": ([NOW, 100, 0], {ENDS, "delivery_pkey"}),
+    "reap_ages": ([NOW, 100, 0], {ENDS, "delivery_pkey", "job_options_pkey", "handler_pkey"}),
     "reap_leases": ([NOW, 100, 0], {ENDS}),
     "route_name": ([7], {READY, "delivery_pkey"}),
     "route_waiting": ([7, 100], {READY}),

@@ -182,6 +182,10 @@ def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) 
             [
                 r"SEARCH s USING INDEX delivery_state_deadline \(deadline_at<\?\)",
                 r"SEARCH d USING INTEGER PRIMARY KEY",
+                r"CORRELATED SCALAR SUBQUERY",
+                r"SEARCH o USING INTEGER PRIMARY KEY",
+                r"CORRELATED SCALAR SUBQUERY",
+                r"SEARCH h USING",
             ],
         ),
         (

@@ -106,8 +106,9 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
     app = caller.app
 
     def to_spec(job: NewJob) -> JobSpec:
-        if job.handler in SWEEPS:
-            raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
+        for param, handler in (("handler", job.handler), ("on_failure", job.on_failure)):
+            if handler in SWEEPS:
+                raise InvalidInput("sweeps cannot be enqueued as jobs", param=param, hint="use POST /sweeps")
         app._require_message_permission(caller.actor, job.handler, job.payload)
         fields = dict(vars(job))
         if job.policy is not None:

@@ -220,8 +220,8 @@ class BatchDraft:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
         content = identity.derive_id("member", *origin, canonical_json(earlier_payload(spec.payload)), *self._position)
-        known = self._producer._known_handlers.get(spec.handler)
-        if spec.sensitive or (known is not None and known.is_sensitive) or self._adding_job._lease.is_sensitive:
+        is_sensitive = spec.sensitive or self._producer._settings_of(spec.handler).is_sensitive
+        if is_sensitive or self._adding_job._lease.is_sensitive:
             content = self._producer._cipher.keyed_hash(spec.tenant, content)[:16]  # the key is visible to operators
         self._keyless_counts[content] += 1
         return replace(spec, key=(content.hex(), self._additions.counts[content] + self._keyless_counts[content]))

@@ -9,6 +9,7 @@ import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final, Protocol, Self, Unpack, cast
@@ -16,7 +17,7 @@ from typing import Any, Final, Protocol, Self, Unpack, cast
 from redrive import tracing
 from redrive.domain.delivery import EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.domain.identity import from_text
-from redrive.domain.job_options import NO_OPTIONS, options_of
+from redrive.domain.job_options import NO_OPTIONS, Expiry, options_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_label, check_slug
@@ -26,7 +27,7 @@ from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.jobs.producer.plain_duplicates import has_encrypted_jobs, match_plain_jobs
-from redrive.jobs.producer.registered_policies import is_registered_as_sensitive, preload_policies, registered_policy
+from redrive.jobs.producer.registered_policies import preload_policies, registered_policy, registered_settings
 from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.jobs.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
 from redrive.jobs.producer.submit import SubmitMixin, load_publishing
@@ -34,6 +35,7 @@ from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
+from redrive.ledger.tables.handlers import HandlerRegistration
 from redrive.process import fork
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
@@ -453,11 +455,19 @@ class Producer(SubmitMixin):
     def _encrypt(self, job: NewDelivery) -> NewDelivery:
         return self._cipher.encrypt_item(job)
 
-    def _encrypt_if_registered(self, job: NewDelivery) -> NewDelivery:
-        """Encrypt the job if its handler is sensitive in another application."""
-        if job.handler in self._known_handlers or is_encrypted(job.content_type):
+    def _settings_of(self, handler: str) -> JobHandler | HandlerRegistration:
+        """Return this application's handler, or else the settings that another application registered for it."""
+        return self._known_handlers.get(handler) or registered_settings(self.ledger, handler)
+
+    def _apply_registration(self, job: NewDelivery) -> NewDelivery:
+        """Apply ``expires`` and ``sensitive`` to a job whose handler belongs to another application."""
+        if job.handler in self._known_handlers:
             return job
-        return self._encrypt(job) if is_registered_as_sensitive(self.ledger, job.handler) else job
+        settings, options = registered_settings(self.ledger, job.handler), job.options or NO_OPTIONS
+        # Stored options need a further privilege. A job that blocks or absorbs no other can expire when it is claimed.
+        if settings.expires_us and options.expires is None and (job.options or job.ordering or job.merge):
+            job = job.with_options(options._replace(expires=Expiry(settings.expires_us)))
+        return self._encrypt(job) if settings.is_sensitive and not is_encrypted(job.content_type) else job
 
     def _may_have_legacy_ids(self) -> bool:
         """Return False if the ledger has no IDs of an earlier release. This never opens the ledger."""
@@ -477,7 +487,7 @@ class Producer(SubmitMixin):
             ]
         )
         if allow_unknown:
-            items = self._rejections.count_error(lambda: list(map(self._encrypt_if_registered, items)))
+            items = self._rejections.count_error(lambda: list(map(self._apply_registration, items)))
         for item in items:
             if item.options is not None and item.options.on_failure is not None and not allow_unknown:
                 check_callback(item.handler, item.options.on_failure, handlers)
@@ -589,7 +599,10 @@ class Producer(SubmitMixin):
         key = ("redrive", "corrected", view.id)
         if view.event_type is None:
             spec = JobSpec(view.handler, payload, key, view.tenant, view.scope, view.destination, policy=policy)
-            job_request = self._job_request([replace(spec, sensitive=is_encrypted(view.content_type))], True, None)
+            spec = replace(spec, sensitive=is_encrypted(view.content_type))
+            if expires_us := self._settings_of(view.handler).expires_us:  # a correction stores this as "never"
+                spec = replace(spec, expires=timedelta(microseconds=expires_us))
+            job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
         event = load_publishing().Event(

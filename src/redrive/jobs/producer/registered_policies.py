@@ -22,9 +22,9 @@ def registered_policy(ledger: Ledger, handler: str) -> ResolvedPolicy | None:
     return cached.policy if cached is not None and cached.policy is not None else _read(ledger, handler).policy
 
 
-def is_registered_as_sensitive(ledger: Ledger, handler: str) -> bool:
-    """Return whether the handler's newest worker requires its jobs to be encrypted."""
-    return (_cached(ledger, handler) or _read(ledger, handler)).is_sensitive
+def registered_settings(ledger: Ledger, handler: str) -> HandlerRegistration:
+    """Return the settings that the handler's newest worker registered."""
+    return _cached(ledger, handler) or _read(ledger, handler)
 
 
 async def preload_policies(ledger: Ledger, handlers: Iterable[str]) -> None:

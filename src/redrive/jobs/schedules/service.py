@@ -529,5 +529,5 @@ def _occurrence_view(name: str, occurrence: Occurrence) -> OccurrenceView:
         actor=occurrence.actor,
         delivery=None if occurrence.delivery_id is None else to_text("dlv", occurrence.delivery_id),
         disposition=None if occurrence.disposition is None else Disposition(occurrence.disposition).label,
-        is_expired=occurrence.category == Category.EXPIRED,
+        is_expired=occurrence.disposition == Disposition.NO_OP and occurrence.category == Category.EXPIRED,
     )

@@ -22,7 +22,6 @@ def _expire(tx: Tx, now: int, seq: int, expires_at: int) -> None:
     """End a locked, waiting job as ``no_op``."""
     ((fence,),) = tx.rows(sql("expiry_finish"), (seq,))
     tx.post(sql("pending_job_note"), (seq, now, EXPIRED_UNSTARTED, Category.EXPIRED, None, expires_at, fence))
-    tx.post(sql("expiry_batch_members"), (seq,))
 
 
 def expire_or_keep(tx: Tx, now: int, seq: int) -> bool:

@@ -10,7 +10,7 @@ from typing import Final
 from redrive.domain import identity
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION
-from redrive.domain.job_options import JobOptions
+from redrive.domain.job_options import Expiry, JobOptions
 from redrive.domain.policy import JOBS
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.transitions import record_transition
@@ -76,6 +76,7 @@ def _insert(tx: Tx, now: int, seq: int, generation: int, callback: str, options:
             swept_tenant=options.swept_tenant,
             callbacks=(*(options.callbacks or ()), callback),
             failure=json.dumps(failure),
+            expires=Expiry(),  # never, even if its handler has the option
         )
     )
     assert tx.ledger is not None  # an application's transaction records only successes

@@ -63,8 +63,8 @@ def reap(
 
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
-        seq, envelope_version, hold = waiting
-        if expiry.expire_or_keep(tx, now, seq) or (
+        seq, envelope_version, hold, can_expire = waiting
+        if (can_expire and expiry.expire_or_keep(tx, now, seq)) or (
             (is_aging_stopped or hold) and deadlines.credit_paused_time(tx, now, seq)
         ):
             extended_count += 1

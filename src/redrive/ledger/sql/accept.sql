@@ -167,7 +167,7 @@ ON CONFLICT (code, session) DO UPDATE SET count = rejection.count + excluded.cou
 INSERT INTO rejection (code, count) VALUES (?1, ?2) ON CONFLICT (code) DO UPDATE SET count = count + ?2
 
 -- name: handler_policy
-SELECT p.spec, h.is_sensitive FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version
+SELECT p.spec, h.is_sensitive, h.expires_us FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version
 WHERE h.handler = $1::text
 
 -- name: handler_set

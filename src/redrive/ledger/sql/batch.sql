@@ -132,7 +132,7 @@ SELECT coalesce(
 
 -- name: batch_counts
 -- The number of members in each state, from one snapshot. -1 means that a member's state is lost.
-SELECT coalesce(m.disposition, (SELECT CASE s.last_category WHEN 'expired' THEN 5 ELSE s.disposition END
+SELECT coalesce(m.disposition, (SELECT CASE WHEN s.disposition = 3 AND s.last_category = 'expired' THEN 5 ELSE s.disposition END
                                 FROM {schema}.delivery_state s WHERE s.seq = m.seq), -1), count(*)
 FROM {schema}.batch_member m WHERE m.batch = $1::bigint GROUP BY 1
 
@@ -162,20 +162,20 @@ ORDER BY 2 DESC LIMIT 1
 -- name: batch_members
 -- Position, delivery ID, handler, state, and whether the delivery is deleted. $2 after $3 state or null $4 limit
 SELECT m.member, m.delivery_id, m.handler,
-       coalesce(m.disposition, (SELECT CASE s.last_category WHEN 'expired' THEN 5 ELSE s.disposition END
+       coalesce(m.disposition, (SELECT CASE WHEN s.disposition = 3 AND s.last_category = 'expired' THEN 5 ELSE s.disposition END
                                 FROM {schema}.delivery_state s WHERE s.seq = m.seq), 5),
        (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = m.seq) IS NULL
 FROM {schema}.batch_member m
 WHERE m.batch = $1::bigint AND m.member > $2::bigint
   AND ($3::integer IS NULL OR $3::integer
-       = coalesce(m.disposition, (SELECT CASE s.last_category WHEN 'expired' THEN 5 ELSE s.disposition END
+       = coalesce(m.disposition, (SELECT CASE WHEN s.disposition = 3 AND s.last_category = 'expired' THEN 5 ELSE s.disposition END
                                 FROM {schema}.delivery_state s WHERE s.seq = m.seq), 5))
 ORDER BY m.member LIMIT $4::bigint
 
 -- name: batch_results
 -- Position, delivery ID, handler, state, result and the reason for omitting it. $2 after $3 limit
 SELECT m.member, m.delivery_id, m.handler,
-       coalesce(m.disposition, (SELECT CASE s.last_category WHEN 'expired' THEN 5 ELSE s.disposition END
+       coalesce(m.disposition, (SELECT CASE WHEN s.disposition = 3 AND s.last_category = 'expired' THEN 5 ELSE s.disposition END
                                 FROM {schema}.delivery_state s WHERE s.seq = m.seq), 5),
        coalesce(m.value, (SELECT r.value FROM {schema}.job_result r WHERE r.seq = m.seq)),
        coalesce(m.omitted, (SELECT r.omitted FROM {schema}.job_result r WHERE r.seq = m.seq))

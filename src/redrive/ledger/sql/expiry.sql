@@ -2,15 +2,13 @@
 
 -- name: job_expiry
 -- When a job expires, and the due time from which that counts. No row if it, or a job that it replaced, has started.
--- Only an enqueue or an operator moves the due time. A job without the option has its handler's, unless it is a
--- failure callback. $1 seq
+-- Only an enqueue or an operator moves the due time. A job without the option has its handler's. $1 seq
 SELECT CASE WHEN own IS NULL THEN due_at + default_us ELSE coalesce((own ->> 1)::bigint, due_at + (own ->> 0)::bigint) END
          AS expires_at, due_at
 FROM (
   SELECT (SELECT o.options::json -> 'expires' FROM {schema}.job_options o WHERE o.seq = s.seq) AS own,
          (SELECT h.expires_us FROM {schema}.handler h
-          WHERE h.handler = d.handler AND h.expires_since <= d.first_queued_at
-            AND (SELECT o.options::json -> 'failure' FROM {schema}.job_options o WHERE o.seq = s.seq) IS NULL) AS default_us,
+          WHERE h.handler = d.handler AND h.expires_since <= d.first_queued_at) AS default_us,
          coalesce((SELECT greatest(t.amount, t.at) FROM {schema}.transition t
                    WHERE t.seq = s.seq AND t.kind = 'rescheduled' AND t.reason_code IN ('other', 'debounced')
                    ORDER BY t.transition + 0 DESC LIMIT 1), greatest(d.first_due_at, d.first_queued_at)) AS due_at
@@ -39,10 +37,6 @@ UPDATE {schema}.delivery_state SET disposition = 3, hold = 0, last_category = 'e
 -- name: expiry_early_deadline
 -- The fence and deadline of a job whose deadline is before a time. $1 seq $2 time
 SELECT fence, deadline_at FROM {schema}.delivery_state WHERE seq = $1::bigint AND deadline_at + 0 < $2::bigint
-
--- name: expiry_batch_members
--- Make a job's batches count it as cancelled, even after retention has deleted it. $1 seq
-UPDATE {schema}.batch_member SET disposition = 5 WHERE seq = $1::bigint
 
 -- name: expiry_streak_end
 -- End a handler's streak if an attempt followed it, or may have before its counters were deleted. $1 handler $2 cutoff

@@ -40,3 +40,12 @@ FROM {schema}.job_result r WHERE r.seq > $1::bigint ORDER BY r.seq LIMIT $2::big
 
 -- name: rekey_result_update
 UPDATE {schema}.job_result SET value = $3::text WHERE seq = $1::bigint AND value = $2::text
+
+-- name: rekey_member_page
+-- The results that ledger retention has moved to batches. A job that is in several batches has several rows.
+SELECT m.seq, (SELECT b.tenant FROM {schema}.batch b WHERE b.batch = m.batch),
+       CASE WHEN substr(m.value, 1, 10) = 'encrypted:' THEN m.value END
+FROM {schema}.batch_member m WHERE m.seq > $1::bigint ORDER BY m.seq LIMIT $2::bigint
+
+-- name: rekey_member_update
+UPDATE {schema}.batch_member SET value = $3::text WHERE seq = $1::bigint AND value = $2::text

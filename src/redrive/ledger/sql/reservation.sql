@@ -115,7 +115,7 @@ WITH chosen AS MATERIALIZED (
   SELECT k.key_id, (
     SELECT max(n.place) FROM (
       SELECT m.seq, m.place FROM {schema}.order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT $2::bigint) n
-    WHERE (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = n.seq) IN (2, 3)) AS place
+    WHERE (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = n.seq AND s.last_category <> 'expired') IN (2, 3)) AS place
   FROM (SELECT DISTINCT key_id FROM chosen) k)
 SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place
 
@@ -126,6 +126,6 @@ WITH chosen AS MATERIALIZED (
   SELECT k.key_id, (
     SELECT max(n.place) FROM (
       SELECT m.seq, m.place FROM order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT ?2) n
-    WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = n.seq) IN (2, 3)) AS place
+    WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = n.seq AND s.last_category <> 'expired') IN (2, 3)) AS place
   FROM (SELECT DISTINCT key_id FROM chosen) k)
 SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place

@@ -12,8 +12,9 @@ from redrive.ledger.tx import Tx
 class HandlerRegistration(NamedTuple):
     """The settings that a producer needs if it does not have the handler."""
 
-    policy: ResolvedPolicy | None
-    is_sensitive: bool
+    policy: ResolvedPolicy | None = None
+    is_sensitive: bool = False
+    expires_us: int | None = None
 
 
 def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
@@ -28,6 +29,6 @@ def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
 
 def find_registration(tx: Tx, handler: str) -> HandlerRegistration:
     """Return the settings that the handler's newest worker registered. Without such a worker, there is no policy."""
-    for spec, is_sensitive in tx.rows(sql("handler_policy"), (handler,)):
-        return HandlerRegistration(ResolvedPolicy.from_spec(spec), bool(is_sensitive))
-    return HandlerRegistration(None, False)
+    for spec, is_sensitive, expires_us in tx.rows(sql("handler_policy"), (handler,)):
+        return HandlerRegistration(ResolvedPolicy.from_spec(spec), bool(is_sensitive), expires_us)
+    return HandlerRegistration()

@@ -38,7 +38,8 @@ BEGIN
     UPDATE {schema}.batch_member m SET value = d.value, omitted = d.omitted FROM deleted d
     WHERE m.seq = d.seq AND m.seq = ANY (ARRAY(SELECT seq FROM deleted));
   ELSE
-    UPDATE {schema}.batch_member m SET disposition = coalesce(m.disposition, d.disposition) FROM deleted d
+    UPDATE {schema}.batch_member m SET disposition = coalesce(  -- an expired member counts as cancelled
+      m.disposition, CASE WHEN d.disposition = 3 AND d.last_category = 'expired' THEN 5 ELSE d.disposition END) FROM deleted d
     WHERE m.seq = d.seq AND m.seq = ANY (ARRAY(SELECT seq FROM deleted));
   END IF;
   RETURN NULL;

@@ -13,3 +13,12 @@ CREATE TABLE handler_expiry (
   last_at  INTEGER NOT NULL,
   gap_us   INTEGER NOT NULL   -- the streak's longest time without an expiry
 ) STRICT, WITHOUT ROWID;
+
+-- As before, except that a batch counts an expired member as cancelled.
+DROP TRIGGER delivery_state_batch_outcome;
+CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON delivery_state
+BEGIN
+  UPDATE batch_member
+  SET disposition = coalesce(disposition, iif(OLD.disposition = 3 AND OLD.last_category = 'expired', 5, OLD.disposition))
+  WHERE seq = OLD.seq;
+END;
