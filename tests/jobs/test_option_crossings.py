@@ -11,10 +11,11 @@ import pytest
 from tests.support.console_rig import HOUR, SECOND, console_rig
 from tests.support.reads_support import ledger_location
 
-from redrive import InvalidInput, JobSpec, Permanent, Policy, Redrive, Retry, WorkerSettings
+from redrive import Conflict, InvalidInput, JobSpec, Permanent, Policy, Redrive, Retry, WorkerSettings
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import DELIVERED
+from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.jobs.producer import batch_draft
 from redrive.ledger.lifecycle import close, expiry
 from redrive.runtime.job_ledger import JobLedger
@@ -141,6 +142,26 @@ def test_correction_by_a_process_without_the_handler_never_expires(rig, open_app
     rig.desk.pass_time(60 * SECOND)
     worker.run(burst=True)
     assert [view.disposition for view in operator.operations.search().items] == ["delivered", "dead"]
+
+
+def test_job_cannot_retry_a_sensitive_job_forever_with_unchanged_corrections(rig, open_app):
+    app, refusals = open_app(OLD_KEY), []
+    app.handler("charge", sensitive=True)(reject)
+    charges = [app.enqueue("charge", "card")]
+
+    @app.handler("again")
+    def again(context, payload):
+        try:
+            charges.append(app.correct(charges[-1].id, "card", reason="try again"))
+        except Conflict as refusal:
+            refusals.append(refusal)
+
+    for _ in range(MAX_GENERATIONS + 1):
+        app.enqueue("again", delay="1s")
+        app.run(burst=True)
+        rig.desk.pass_time(2 * SECOND)
+        app.run(burst=True)
+    assert (len(charges), len(refusals)) == (MAX_GENERATIONS + 1, 1)
 
 
 def test_batch_waits_for_a_member_that_its_worker_wrongly_took_for_expired(rig, open_app, monkeypatch):

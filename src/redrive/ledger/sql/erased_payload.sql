@@ -5,6 +5,11 @@
 SELECT e.purged_at FROM {schema}.event e
 WHERE e.event_seq = (SELECT d.event_seq FROM {schema}.delivery d WHERE d.seq = $1::bigint) AND e.purged_at IS NOT NULL
 
+-- name: payload_stored_hash
+-- $1 seq
+SELECT i.payload_hash FROM {schema}.identity i
+WHERE i.delivery_id = (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = $1::bigint)
+
 -- name: sensitive_next_due
 SELECT min(due_at) FROM {schema}.pending_erasure
 

@@ -11,6 +11,7 @@ from typing import Final
 from redrive.domain.message import decode
 from redrive.domain.payload import is_same_body
 from redrive.domain.recovery import MAX_GENERATIONS
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import Conflict
 from redrive.ledger.lifecycle.transitions import record_repeat
 from redrive.ledger.statements import sql
@@ -85,6 +86,8 @@ def count_correction(tx: Tx, now: int, seq: int, delivery_id: str, new_seq: int,
 
 
 def _read_body(tx: Tx, seq: int) -> bytes:
-    """Return a delivery's payload or, for a broker's message, its body."""
+    """Return a delivery's payload or, for a broker's message, its body. A sensitive payload's keyed hash stands in."""
     ((content_type, payload),) = tx.rows(sql("payload"), (seq,))
+    if is_encrypted(content_type):  # equal payloads have different ciphertexts
+        return bytes(tx.rows(sql("payload_stored_hash"), (seq,))[0][0])
     return decode(bytes(payload), content_type).body if payload else b""

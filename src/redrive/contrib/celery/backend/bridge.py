@@ -18,7 +18,7 @@ from redrive.domain.outcome import Write
 from redrive.domain.policy import JOBS, MAX_ATTEMPTS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX
 from redrive.domain.sensitive import is_encrypted
-from redrive.jobs.producer.registered_policies import is_registered_as_sensitive
+from redrive.jobs.producer.registered_policies import registered_settings
 from redrive.ledger.lifecycle.outcome_writes import apply_writes
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.celery_states import CeleryState, find_task
@@ -72,7 +72,7 @@ class CeleryBridge:
         if self.sensitive or self.app._task_defaults.get("sensitive"):
             return True
         if (task := self.celery.tasks.get(task_name)) is None:
-            return is_registered_as_sensitive(self.app.ledger, handler_name(task_name))
+            return registered_settings(self.app.ledger, handler_name(task_name)).is_sensitive
         return bool(getattr(task, "sensitive", False))
 
     def write(self, write: Write, *, joins_caller: bool = False) -> None:
