@@ -2,15 +2,17 @@
 
 import asyncio
 import base64
+import dataclasses
 import json
 import socket
-from dataclasses import asdict
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, SensitiveLease
 from redrive.domain.outcome import Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
 from redrive.process import fork
+
+_OUTCOME_FIELDS: Final = tuple(field.name for field in dataclasses.fields(Outcome))
 
 
 class JobChannel:
@@ -57,7 +59,9 @@ class JobChannel:
 
     async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:
         """Report an attempt's outcome to the worker, with the child's resident memory if it has a limit."""
-        await self.send(asdict(outcome) | {"memory_bytes": memory_bytes})
+        fields = {name: getattr(outcome, name) for name in _OUTCOME_FIELDS}  # asdict would copy every value
+        result = outcome.result and (outcome.result.json, outcome.result.omitted)
+        await self.send(fields | {"result": result, "memory_bytes": memory_bytes})
 
     async def receive_outcome(self) -> Outcome:
         """Wait for the running attempt's outcome."""
@@ -67,7 +71,7 @@ class JobChannel:
             kind=OutcomeKind(fields["kind"]),
             category=Category(fields["category"]),
             flags=Flag(fields["flags"]),
-            result=fields["result"] and EncodedResult(**fields["result"]),
+            result=fields["result"] and EncodedResult(*fields["result"]),
             exception_text=fields["exception_text"] and ExceptionText(*fields["exception_text"]),
         )
         return Outcome(**fields)

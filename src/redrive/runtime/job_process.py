@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import decimal
+import inspect
 import multiprocessing
 import os
 import signal
@@ -155,6 +156,8 @@ async def serve(
     max_memory = app.worker_settings.max_memory
     worker_has_text_log = bool(os.environ.pop(HAS_TEXT_LOG, None))
     main_thread = None if is_patched() else MAIN_THREAD.get()  # gevent's threads already share the main one
+    hooks = app.hooks._registered
+    shares_loop = app.is_sandboxed or bool(hooks.start) or any(map(inspect.isasyncgenfunction, hooks.job))
     for job in jobs.values():
         job.has_text_log = lambda: worker_has_text_log
         if main_thread is not None:
@@ -173,6 +176,8 @@ async def serve(
             lease, worker_name = await channel.receive_lease()
             job, guard = jobs[lease.handler], _ChildLeaseGuard(app, lease, worker_name, stopping)
             has_memory_limit = bool(max_memory or (job.prefork and job.prefork.max_memory))
+            if main_thread is not None:
+                main_thread.pauses_loop = job.prefork is not None and not shares_loop
             # A task per attempt keeps one job's context variables from the next.
             task = asyncio.create_task(_run_attempt(job, lease, guard, channel, has_memory_limit))
             running[lease_key(lease)] = partial(sample, task, job, guard)

@@ -25,6 +25,8 @@ class MainThread(Threads):
     def __init__(self) -> None:
         super().__init__(1, "redrive-main")
         self._calls: deque[tuple[asyncio.Future[Any], Callable[[], Any], Any]] = deque()
+        self.pauses_loop = False
+        """Whether the loop stands still during a sync call, which saves starting a thread for each."""
 
     def run[T](self, main: Coroutine[Any, Any, T], loop_factory: Callable[[], asyncio.AbstractEventLoop] | None) -> T:
         """Run a coroutine in a new event loop, with this executor in :data:`MAIN_THREAD`."""
@@ -51,13 +53,14 @@ class MainThread(Threads):
 
     def _call_beside_loop[T](self, future: asyncio.Future[T], function: Callable[[], T], job: Any) -> None:
         loop = future.get_loop()
-        loop_thread = start_thread(loop.run_forever, "redrive-loop")
+        loop_thread = None if self.pauses_loop else start_thread(loop.run_forever, "redrive-loop")
         try:
             with self._listed_call(job):
                 result = function()
         finally:
             signal.alarm(0)  # or this job's time limit would hit the next job
-            loop.call_soon_threadsafe(loop.stop)
-            loop_thread.join()
+            if loop_thread is not None:
+                loop.call_soon_threadsafe(loop.stop)
+                loop_thread.join()
         if not future.cancelled():
             future.set_result(result)

@@ -17,6 +17,7 @@ from celery.utils.sysinfo import cpu_budget, is_auto_concurrency
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.execution import HOSTNAME
 from redrive.errors import ConfigError
+from redrive.log_redaction import redact_record
 from redrive.logs import JsonFormatter
 from redrive.runtime.isolation import is_child
 from redrive.worker.settings import MIN_MEMORY_LIMIT
@@ -94,10 +95,11 @@ def _set_up_logging(celery: Any) -> None:
         return  # a receiver of setup_logging has configured everything
     if task_log.level == logging.WARNING:
         task_log.setLevel(logging.INFO)  # like the application's other loggers
-    if any(isinstance(handler.formatter, JsonFormatter) for handler in root.handlers):
-        for handler in task_log.handlers:
-            if type(handler.formatter) is TaskFormatter:
-                handler.setFormatter(JsonFormatter())
+    is_json = any(isinstance(handler.formatter, JsonFormatter) for handler in root.handlers)
+    for handler in task_log.handlers:
+        handler.addFilter(redact_record)
+        if is_json and type(handler.formatter) is TaskFormatter:
+            handler.setFormatter(JsonFormatter())
 
 
 def _concurrency(setting: object) -> int:
