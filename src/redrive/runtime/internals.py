@@ -125,6 +125,7 @@ class AppInternals:
     public_url: str | None
     queues: Mapping[str, QueueSettings]
     hooks: Hooks
+    close: Callable[[], None]
     handler: Callable[..., Callable[[Any], Any]]
     ledger: Ledger
     cleanup_policies: SweepScheduleHost

@@ -70,8 +70,9 @@ async def isolated_handlers(
     launch = None
     if jobs and not app.is_sandboxed and (launch := build_launch(app, command, IDLE_TIMEOUT_S)) is None:
         unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None
+        need = "sets isolate=True" if jobs[min(jobs)].prefork is None else "runs in child processes"
         raise ConfigError(
-            f"handler {min(jobs)!r} sets isolate=True, but a child process cannot import the application",
+            f"handler {min(jobs)!r} {need}, but a child process cannot import the application",
             param="isolate",
             hint=f"{unsafe_reason}. {main_guard.MAIN_GUARD_HINT}" if unsafe_reason else IMPORTABLE_APP_HINT,
         )

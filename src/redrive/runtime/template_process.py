@@ -129,12 +129,13 @@ def serve_forks(app: AppInternals, run_child: Callable[[], object]) -> None:
     fork.register_after_fork(requests, fork.detach)
     # A service manager signals every process when a drain begins, so the template only records those signals.
     with requests, stop_signals(), prefork.in_template(is_main=bool(os.environ.pop(_IS_MAIN))) as on_ready:
-        app.close()
+        app.close()  # ends the ledger's threads
         gc.collect()
         gc.freeze()  # a collection in a child would copy every page that contains an object
         while select.select([requests], [], [], 0)[0] and _respond(requests, prefork, run_child):
             pass
         on_ready()
+        app.close()
         while _respond(requests, prefork, run_child):
             pass
 

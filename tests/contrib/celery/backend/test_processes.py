@@ -37,7 +37,8 @@ from redrive.contrib.celery import run_on
 from redrive.worker.settings import DefaultDrain
 
 options = json.loads(os.environ["OPTIONS"])
-settings = WorkerSettings(slots=1, drain_s=DefaultDrain(0))  # as if the default had already passed
+# With no default drain time, only Celery's rule lets a task finish.
+settings = WorkerSettings(slots=1, drain_s=DefaultDrain(0), lease_s=options.pop("lease", 30))
 app = Redrive(os.environ["REDRIVE_LEDGER"], environment="test", worker=settings)
 celery = Celery(set_as_current=False)
 run_on(celery, app, threads=options.pop("threads", False))
@@ -64,6 +65,10 @@ def pid():
 @celery.task(name="crash", shared=False)
 def crash():
     os._exit(7)
+
+@celery.task(name="late", shared=False, acks_late=True)
+def late():
+    return wait()
 
 @celery.task(name="wait", shared=False)
 def wait(has_descendant=False):
@@ -259,6 +264,21 @@ def test_concurrency_defaults_to_the_cpus_and_an_explicit_drain_time_applies(sho
     assert shop.app.worker_settings.drain_s > 86_400
     shop.app.worker_settings = WorkerSettings(drain_s=20)
     assert shop.app.worker_settings.drain_s == 20
+
+
+@pytest.mark.full
+@pytest.mark.alone
+@pytest.mark.parametrize("options", [pytest.param({"lease": 3}, id="short_lease")], indirect=True)
+def test_task_of_a_killed_worker_is_retried_alone_without_a_second_ready_signal(shop: Any) -> None:
+    result = shop.late.delay()
+    with worker() as process:
+        until(lambda: pids("waiting") and pids("worker_ready"))
+        process.kill()
+        until(lambda: not alive(pids("waiting")[0]))
+    with worker():
+        Path("finish").touch()
+        assert value(result) == pids("waiting")[1]
+    assert (len(pids("worker_init")), len(pids("worker_ready"))) == (3, 2)
 
 
 DJANGO_TASKS = """
