@@ -17,7 +17,7 @@ from redrive.domain.handlers import CLEANUP, QUEUE_PREFIX, SWEEP, WEBHOOK
 from redrive.domain.outcome import Write
 from redrive.domain.policy import JOBS, MAX_ATTEMPTS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX
-from redrive.domain.sensitive import is_encrypted
+from redrive.domain.sensitive import ENCRYPTED_PREFIX, is_encrypted
 from redrive.jobs.producer.registered_policies import registered_settings
 from redrive.ledger.lifecycle.outcome_writes import apply_writes
 from redrive.ledger.opening import is_postgres
@@ -104,4 +104,6 @@ class CeleryBridge:
 
     def decrypt(self, tenant: str, stored: str | None) -> str | None:
         """Return the JSON of a stored state or result, or None if it is erased or this process lacks its key."""
-        return None if stored is None else self.app._cipher.decrypt_result(tenant, stored)
+        if stored is None or not stored.startswith(ENCRYPTED_PREFIX):
+            return stored
+        return self.app._cipher.decrypt_result(tenant, stored)

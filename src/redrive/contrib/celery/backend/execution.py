@@ -67,7 +67,7 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
     is_replay = lease.generation > 0 or options_of(lease.options).expires == Expiry()
     with _running(bridge, context, payload, lease.seq) as attempt:
         signals.task_received.send(sender=bridge.celery, request=request)
-        if not is_replay and request.expires and read_time(bridge, payload["headers"]["expires"]) < datetime.now(UTC):
+        if not is_replay and request.expires and request.expires < datetime.now(UTC):
             attempt.has_body_ended = True
             request._announce_revoked("expired", False, None, True)
             outcome = NO_OP

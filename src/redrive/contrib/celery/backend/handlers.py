@@ -53,7 +53,7 @@ def register_handler(
 ) -> JobHandler:
     """Register a handler that runs Celery's code. Of the ``task_defaults``, only those about stored data apply."""
     fixed = dict.fromkeys(("timeout", "outcomes", "pool", "expires", "retry_on", "on_failure"))
-    fixed |= {"policy": JOBS, "idempotent": False, "priority": 2, "isolate": not bridge.threads}  # type: ignore[dict-item]
+    fixed |= {"policy": JOBS, "idempotent": False, "priority": 2, "isolate": not bridge.threads}
     bridge.app.handler(name, decoders={CURRENT_VERSION: kombu_json.loads}, **{**fixed, **options})(function)
     job = bridge.app._handlers[name]
     job.finish = partial(finish, task, job)
