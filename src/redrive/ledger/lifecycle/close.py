@@ -181,9 +181,9 @@ def close_one(
 
 def _with_writes_applied(tx: Tx, now: int, c: AttemptCompletion, row: StateRow) -> AttemptCompletion:
     """Apply an outcome's writes, and return the outcome to record. A cancellation overrides a failure's writes."""
-    if not c.outcome.writes or (row.cancel_requested and c.outcome.kind not in SUCCESS):
+    if row.cancel_requested and c.outcome.kind not in SUCCESS:
         return c
-    return c if try_writes(tx, now, c.seq, c.outcome.writes) else c._replace(outcome=WRITES_REJECTED)
+    return c if try_writes(tx, now, c) else c._replace(outcome=WRITES_REJECTED)
 
 
 def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halt.RequeuedGeneration | None:
@@ -495,12 +495,7 @@ def _handle_late_outcome(tx: Tx, now: int, completion: AttemptCompletion, row: S
     is_current = completion.fence == row.fence and row.disposition != Disposition.LEASED
     policy = load_policy(tx, row.policy_version)
     decision = decide(_retry_state(row), completion.outcome, policy, now, completion.u) if is_current else None
-    writes = completion.outcome.writes
-    if (
-        decision
-        and decision.disposition != row.disposition
-        and (not writes or try_writes(tx, now, completion.seq, writes))
-    ):
+    if decision is not None and decision.disposition != row.disposition and try_writes(tx, now, completion):
         finish_waiting(tx, completion.seq, row, decision.disposition, completion.outcome.category, ambiguous=False)
         record_transition(
             tx,

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from redrive.domain.delivery import AcceptResult, NewDelivery
+from redrive.domain.delivery import AcceptResult, AttemptCompletion, NewDelivery
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import Category, Outcome, OutcomeKind, Write
 from redrive.errors import RedriveError
@@ -50,14 +50,16 @@ def apply_writes(tx: Tx, now: int, writes: Iterable[Write]) -> None:
         _WRITERS[name](tx, now, *arguments)
 
 
-def try_writes(tx: Tx, now: int, seq: int, writes: Iterable[Write]) -> bool:
+def try_writes(tx: Tx, now: int, completion: AttemptCompletion) -> bool:
     """Apply all of an outcome's writes, or none and return False. A transient error propagates."""
+    if not completion.outcome.writes:
+        return True
     try:
         with tx.savepoint():
-            apply_writes(tx, now, writes)
+            apply_writes(tx, now, completion.outcome.writes)
     except Exception as exc:
         if not (isinstance(exc, RedriveError | ValueError | TypeError | LookupError) or tx.refused(exc)):
             raise
-        _log.error("the ledger rejected the writes of delivery %d: %s", seq, exc)
+        _log.error("the ledger rejected the writes of delivery %d: %s", completion.seq, exc)
         return False
     return True

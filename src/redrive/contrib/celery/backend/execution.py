@@ -16,6 +16,7 @@ from celery.app import trace
 from celery.app.task import Context as RequestContext
 from celery.exceptions import MaxRetriesExceededError, Reject
 from celery.result import denied_join_result
+from celery.worker.state import successful_requests
 from kombu.utils import json as kombu_json
 from kombu.utils.imports import symbol_by_name
 
@@ -104,7 +105,11 @@ def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) 
         attempt.writes.clear()
         value, info = ExceptionInfo(), _TraceInfo(states.REJECTED, rejection)
     attempt.has_body_ended = True
-    request.on_success((1, value, 0.0) if info else (0, text, runtime))
+    try:
+        request.on_success((1, value, 0.0) if info else (0, text, runtime))
+    except Exception:
+        _log.exception("the Request class of task %s raised", task.name)
+    successful_requests.discard(request.id)  # or the tracer could skip a task whose outcome was never committed
     if info is None:
         return DELIVERED
     attempt.error = attempt.error or info.retval

@@ -60,6 +60,7 @@ class LedgerBackend(BaseBackend):  # type: ignore[misc]
             attempt.result = self._encode_job_result(task_id, meta.pop("result"))
             if not (meta["children"] or conf.result_extended):
                 return  # the job holds everything, so its outcome can be recorded in bulk
+            meta["status"] = state = states.PENDING  # the row only adds details to the job's success
         row = self.bridge.new_state(task_id, "task", self.encode(meta), state or states.PENDING)
         self.bridge.write(("put_state", task_id, *row))
 
@@ -83,7 +84,7 @@ class LedgerBackend(BaseBackend):  # type: ignore[misc]
                 meta = self.meta_from_decoded(meta | kombu_json.loads(text))
             elif row.status != states.PENDING:
                 meta["result"] = ResultUnavailable(ERASED_RESULT if row.value is None else ENCRYPTED_RESULT)
-        is_forgotten = row is not None and row.status == states.PENDING
+        is_forgotten = row is not None and row.status == states.PENDING and row.value is None
         if job is not None and job.disposition == Disposition.DELIVERED and (job.result or job.omitted):
             meta |= self._success_of(job)
         elif job is not None and meta["status"] not in states.READY_STATES and not is_forgotten:

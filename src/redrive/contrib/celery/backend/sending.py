@@ -3,8 +3,8 @@
 import json
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import UTC, datetime
-from typing import Any
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
 
 from celery import signals
 from celery.utils.time import maybe_iso8601, maybe_make_aware
@@ -25,8 +25,13 @@ from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.lifecycle.outcome_writes import as_repeated
+from redrive.ledger.sqlite.clock import wall_us
 from redrive.ledger.tables.celery_states import stored_id
 from redrive.ledger.tables.stored_request import dump_request
+
+_MIN_EXPIRY: Final = timedelta(seconds=1)
+_MAX_EXPIRY: Final = timedelta(days=3650)
+"""The ledger refuses an expiry outside these limits, but Celery accepts it."""
 
 
 def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> None:
@@ -55,7 +60,8 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | No
     eta, expires = (read_time(bridge, headers.get(name)) for name in ("eta", "expires"))
     # The ledger ends an expired job without running Celery's code, so the handler checks whenever that code matters.
     is_observed = "chord" in payload["workflow"] or bool(signals.task_revoked.receivers)
-    can_expire = expires is not None and not is_observed and (expires - (eta or datetime.now(UTC))).total_seconds() > 1
+    now = datetime.fromtimestamp((bridge.app._clock or wall_us)() / 1e6, UTC)
+    can_expire = expires is not None and not is_observed and _MIN_EXPIRY < expires - max(eta or now, now) < _MAX_EXPIRY
     attempt = closing_attempt()
     names = {headers["task"], *_signature_names([payload["args"], payload["kwargs"], payload["workflow"]])}
     return JobSpec(
