@@ -2,20 +2,20 @@
 
 import asyncio
 import contextlib
+from functools import partial
 
 from celery import Celery
 from tests.support.reads_support import ledger_location, opened
 
 from redrive import Redrive
 from redrive.contrib.celery import run_on
-from redrive.contrib.celery.backend.bridge import handler_name
 from redrive.domain.identity import to_text
 from redrive.domain.units import SECOND
 from redrive.ledger.tables.celery_states import find_task
 
 
 class BridgeRig:
-    """Define tasks with ``rig.task``, send them, and call ``rig.work()``. Only the test moves the ledger's clock."""
+    """Define tasks with ``rig.task``, send them, and call ``rig.work()``."""
 
     def __init__(self, harness, app, **options):
         self.harness, self.app = harness, app
@@ -26,6 +26,7 @@ class BridgeRig:
 
     def task(self, function=None, **options):
         def register(function):
+            function.__name__ = function.__name__.strip("<>").replace("lambda", "task")  # Celery compiles the name
             return self.celery.task(function, **{"name": function.__name__, "shared": False, "lazy": False, **options})
 
         return register if function is None else register(function)
@@ -46,8 +47,14 @@ class BridgeRig:
             lambda tx: tx.rows(query.replace("@", "{schema}." if tx.dialect == "postgres" else ""))
         )
 
-    def job_count(self, task_name):
-        return [handler for (handler,) in self.rows("SELECT handler FROM @delivery")].count(handler_name(task_name))
+    def job_count(self, handler):
+        return self.rows("SELECT handler FROM @delivery").count((handler,))
+
+
+def _tick(harness):
+    """Advance a little with each reading, because PostgreSQL gives successive claims successive times."""
+    harness.pass_time(10)
+    return harness.clock()
 
 
 @contextlib.contextmanager
@@ -55,8 +62,9 @@ def bridge_rig(request, tmp_path, *, app_options=None, **options):
     """Yield a rig on the ledger that ``request.param``, one of ``LEDGERS``, names. ``options`` go to ``run_on``."""
     with (
         opened(ledger_location(request, tmp_path)) as harness,
-        Redrive(harness.url, environment="test", clock=harness.clock, **(app_options or {})) as app,
+        Redrive(harness.url, environment="test", clock=partial(_tick, harness), **(app_options or {})) as app,
     ):
         yield BridgeRig(harness, app, **options)
         harness.pass_time(SECOND)
-        assert app.operations.verify().problems == ()
+        problems = app.operations.verify().problems
+        assert not problems, problems

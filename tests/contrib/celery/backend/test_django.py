@@ -1,0 +1,72 @@
+"""A Django project with Celery's usual layout, on a real worker."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+from tests.support.django_rig import Project
+
+pytestmark = [pytest.mark.slow, pytest.mark.django, pytest.mark.promise("celery-calls")]
+CELERY_MODULE = """
+from celery import Celery
+
+from redrive.contrib.celery import run_on
+from redrive.contrib.django import app as redrive_app
+
+app = Celery("shop")
+app.config_from_object("django.conf:settings", namespace="CELERY")
+app.autodiscover_tasks()
+run_on(app, redrive_app)
+"""
+TASKS_MODULE = """
+from celery import shared_task
+from django.contrib.auth.models import Group
+from django.db import transaction
+
+@shared_task(bind=True)
+def create(self, name):
+    with transaction.atomic():
+        Group.objects.create(name=name)
+        self.update_state(state="PROGRESS")
+    return name
+
+@shared_task
+def count(name):
+    return Group.objects.count()
+"""
+SEND = """
+from django.db import transaction
+from shop.tasks.celery_tasks import count, create
+
+with transaction.atomic():
+    create.delay("rolled back")
+    create.delay_on_commit("never committed")
+    transaction.set_rollback(True)
+with transaction.atomic():
+    create.delay_on_commit("on commit")
+    create.apply_async(["first"], task_id="same")
+    create.apply_async(["second"], task_id="same")
+    (create.s("chained") | count.s()).apply_async(task_id="last")
+"""
+READ = """
+from django.contrib.auth.models import Group
+from shop.celery import app
+
+print(sorted(Group.objects.values_list("name", flat=True)), app.AsyncResult("last").get(timeout=0) > 0)
+"""
+
+
+@pytest.mark.full_except("postgres")
+def test_send_joins_atomic_and_a_worker_runs_the_shared_tasks(url, tmp_path):
+    project = Project(shutil.copytree(Path(__file__).parents[3] / "support/django_project", tmp_path / "project"))
+    if url.startswith("postgres"):
+        parts = conninfo_to_dict(url)
+        project.database = {"ENGINE": "django.db.backends.postgresql", "NAME": parts.pop("dbname"), "OPTIONS": parts}
+    (project.folder / "shop/celery.py").write_text(CELERY_MODULE)
+    (project.folder / "shop/__init__.py").write_text("from shop.celery import app as celery_app\n")
+    (project.folder / "shop/tasks/celery_tasks.py").write_text(TASKS_MODULE)
+    project.manage("migrate")
+    project.shell(SEND)
+    project.manage("redrive", "worker", "--burst")
+    assert project.shell(READ) == "['chained', 'first', 'on commit', 'second'] True"
