@@ -5,12 +5,14 @@ A write is a list of JSON values: the name of a function in ``_WRITERS``, and it
 
 import logging
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import AcceptResult, AttemptCompletion, NewDelivery
 from redrive.domain.identity import derive_id
 from redrive.domain.outcome import Category, Outcome, OutcomeKind, Write
 from redrive.errors import RedriveError
+from redrive.ledger.lifecycle import chords
 from redrive.ledger.tables import celery_states
 from redrive.ledger.tx import Tx
 lazy from redrive.ledger.tables.stored_request import load_request
@@ -25,22 +27,28 @@ def as_repeated(job: NewDelivery) -> NewDelivery:
     return job._replace(delivery_id=derive_id("celery", job.delivery_id, job.payload_hash))
 
 
-def _send_task(tx: Tx, now: int, task_id: str, request: str) -> None:
+def _send_task(tx: Tx, now: int, task_id: str, request: str) -> int:
     """Enqueue the job in a stored request, regardless of queue depth limits, and wake the workers after the commit."""
     assert tx.ledger is not None
     (job,) = load_request(request).items
-    if tx.ledger.accept_own(tx, now, [job])[0].decided is AcceptResult.CONFLICT:
+    (result,) = tx.ledger.accept_own(tx, now, [job])
+    if result.decided is AcceptResult.CONFLICT:
         (result,) = tx.ledger.accept_own(tx, now, [as_repeated(job)])
         celery_states.put_state(tx, now, task_id, "job", "", job.tenant, result.seq)
     if tx.ledger.announce not in tx.after_commit:
         tx.after_commit.append(tx.ledger.announce)
+    return result.seq
 
 
-_WRITERS: Final[dict[str, Callable[..., None]]] = {
+_WRITERS: Final[dict[str, Callable[..., object]]] = {
     "send_task": _send_task,
     "put_state": celery_states.put_state,
     "delete_states": celery_states.delete_states,
     "forget_task": celery_states.forget_task,
+    "open_chord": chords.open_chord,
+    "resize_chord": chords.resize_chord,
+    "return_part": partial(chords.return_part, _send_task),
+    "end_join": partial(chords.end_join, _send_task),
 }
 
 

@@ -10,6 +10,7 @@ from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, Completion
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import turns
+from redrive.ledger.lifecycle.chords import lock_chords
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_scopes
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres.statements import array_literal
@@ -138,6 +139,7 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Attempt
     )
     store_stacks(tx, now, closings)
     lock_blocked_scopes(tx, closings, states)
+    lock_chords(tx, now, (write for completion in closings for write in completion.outcome.writes or ()))
     results = []
     for completion in closings:
         if completion.seq in locked_seqs:  # by another transaction

@@ -31,9 +31,13 @@ LEFT JOIN {schema}.celery_state c ON c.id = $1::bytea AND c.kind = 'task'
 DELETE FROM {schema}.celery_state WHERE seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
 
 -- name: purge_jobless_celery_states
--- $1 cutoff $2 limit
+-- A chord's rows stay while it is joining or has a failed member's job. If it is open, they stay for another year,
+-- after which its other members were never sent, or ended without a result. $1 cutoff $2 limit
 DELETE FROM {schema}.celery_state WHERE updated_at <= $1::bigint AND state = ANY (ARRAY(
-  SELECT state FROM {schema}.celery_state WHERE seq IS NULL AND updated_at <= $1::bigint LIMIT $2::bigint))
+  SELECT s.state FROM {schema}.celery_state s WHERE s.seq IS NULL AND s.updated_at <= $1::bigint AND NOT EXISTS (
+    SELECT 1 FROM {schema}.celery_state c WHERE c.id = s.id AND c.kind IN ('chord', 'failure')
+      AND (c.seq IS NOT NULL OR (c.status = 'open' AND c.updated_at + 31536000000000 > $1::bigint)))
+  LIMIT $2::bigint))
 
 -- name: erase_celery_states
 -- $1 tenant $2 limit

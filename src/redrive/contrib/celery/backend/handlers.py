@@ -11,6 +11,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.chords import JOIN_HANDLER, JOIN_POLICY, run_join
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
 from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
@@ -43,6 +44,7 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
         for name in _CELERY_LOGGERS:
             logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)
         register_handler(bridge, FAILURE_CALLBACK, partial(run_failure_callback, bridge))
+        register_handler(bridge, JOIN_HANDLER, partial(run_join, bridge), policy=JOIN_POLICY)
     for name in sorted(celery.tasks.keys() - registered):
         _register_task(bridge, celery.tasks[name])
         registered.add(name)

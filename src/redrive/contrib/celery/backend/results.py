@@ -4,7 +4,6 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from celery import states
-from celery.backends.base import BaseBackend
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.result import result_from_tuple
 from kombu.exceptions import EncodeError
@@ -12,6 +11,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, closing_attempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.chords import ChordBackend
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
@@ -32,7 +32,7 @@ def death_error(delivery_id: str, category: str | None) -> Exception:
     return error
 
 
-class LedgerBackend(BaseBackend):  # type: ignore[misc]
+class LedgerBackend(ChordBackend):
     """Stores results and states in the ledger."""
 
     def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:

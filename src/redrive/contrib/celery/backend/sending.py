@@ -96,6 +96,18 @@ def _signature_names(value: object) -> Iterator[str]:
                 yield from _signature_names(item)
 
 
+def chord_members(signatures: object) -> Iterator[dict[str, Any]]:
+    """Yield the options of the chord members that are not sent unless these signatures are."""
+    for signature in signatures if isinstance(signatures, list | tuple) else ():
+        if not (kind := signature.get("subtask_type")):
+            if signature["options"].get("chord"):
+                yield signature["options"]
+        else:  # an unsent chord's own members are not counted, because the chord never starts
+            inner = signature["kwargs"]
+            yield from chord_members([inner["body"]] if kind == "chord" and inner["body"] else list(inner["tasks"]))
+        yield from chord_members(signature["options"].get("chain"))
+
+
 def _find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
     """Call the application's function, except for Celery's built-in tasks, whose arguments it does not expect."""
     headers = payload["headers"]
