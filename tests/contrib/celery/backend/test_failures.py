@@ -166,6 +166,7 @@ def test_middleware_error_repeats_only_a_task_that_has_not_started(rig):
     assert (rig.calls, before.state, after.state) == (["after", "before"], "SUCCESS", "FAILURE")
 
 
+@pytest.mark.critical
 def test_crash_and_time_limit_in_a_child_run_celerys_failure_code_once(children):
     rig = children
 
