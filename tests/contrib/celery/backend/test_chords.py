@@ -112,4 +112,4 @@ def test_failed_member_runs_the_errbacks_and_its_recovery_runs_the_body(rig, tas
     recover(rig)
 
     assert rig.calls == [ChordError, [[1] if shape == "chord" else 1, 2, 3]]
-    assert result.state == "SUCCESS"
+    assert rig.celery.AsyncResult(result.id).state == "SUCCESS"
