@@ -59,7 +59,8 @@ class Cron:
 
     Fields accept lists, ranges, steps and English names. Both 0 and 7 mean Sunday. ``L`` is the last day of the month.
     ``MON#1`` is the first Monday of the month, and ``5L`` the last Friday. In a day field, ``?`` means ``*``.
-    If either day field begins with ``*``, a day must match both fields. Otherwise it must match at least one.
+    If either day field begins with ``*``, or the day of the week with ``+``, a day must match both fields. Otherwise it
+    must match at least one.
 
     Args:
         text: The expression, or an alias such as ``@daily``.
@@ -95,8 +96,8 @@ class Cron:
         self.zone, self.has_zone = zone or UTC, zone is not None
         minutes, hours, self._days, self._months = map(_parse_field, fields[:4], _FIELDS)
         self._minutes = tuple(60 * hour + minute for hour in sorted(hours) for minute in sorted(minutes))
-        self._weekdays = frozenset(_weekdays(fields[4]))
-        self._requires_both_day_fields = "*" in (fields[2][0], fields[4][0])
+        self._weekdays = frozenset(_weekdays(fields[4].removeprefix("+")))
+        self._requires_both_day_fields = fields[2][0] == "*" or fields[4][0] in "*+"
         self._has_wildcard_time = "*" in (fields[0][0], fields[1][0])
         if next(self._matching_dates(date(2000, 1, 1)), None) is None:
             raise InvalidInput(f"{self.text} is never due: no such day exists", param="cron")
@@ -107,7 +108,7 @@ class Cron:
     def warnings(self) -> Iterator[str]:
         """Describe each step that is larger than its field, such as ``*/90`` for minutes."""
         for text, field in zip(self.text.split(), _FIELDS, strict=True):
-            for term in text.split(","):
+            for term in text.removeprefix("+").split(","):
                 if int(term.partition("/")[2] or 1) > (len(field.words) or field.high - field.low + 1):
                     (value,) = _parse_field(term, field)
                     yield f"{term} matches only {field.name} {value}, because the step exceeds the field's range"

@@ -21,6 +21,7 @@ from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.worker.error_details import package_of
+lazy from redrive.domain.limits import Gate, Rate
 lazy from redrive.operations.context import ManagementApis
 lazy from redrive.runtime import embedded
 lazy from redrive.runtime.internals import AppInternals
@@ -42,6 +43,8 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
     check_schemas: bool
     _handler_loaders: tuple[Callable[[], None], ...] = ()
     """Functions that register another library's tasks as handlers."""
+    _declared_rates: Mapping[Gate, Rate | None] = {}
+    """The rate limit that each of another library's tasks declares."""
     _home_module: str
     _retention: RetentionRules | None
     _default_retention: tuple[RetentionRules, int] | None

@@ -243,7 +243,8 @@ def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:
     # A run that cannot be encrypted then delays only its own schedule.
     handlers = (app.job_handlers.get(schedule.handler) for schedule in app.known_schedules.values())
     has_sensitive_runs = any(handler is not None and handler.is_sensitive for handler in handlers)
-    prepare = app.prepare_runs if has_events or has_sensitive_runs or app.hooks._registered.enqueue else None
+    runs_application_code = app.hooks._registered.enqueue or app.run_senders
+    prepare = app.prepare_runs if has_events or has_sensitive_runs or runs_application_code else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
 
 
@@ -258,6 +259,8 @@ def schedules_retention(app: AppInternals) -> bool:
 def check_schedules(app: AppInternals) -> None:
     """Raise :class:`ConfigError` if a schedule's handler or setting is missing, and warn of an invalid payload."""
     for schedule in app.known_schedules.values():
+        if (schedule.name, schedule.handler) in app.run_senders:  # it may send another application's task
+            continue
         if schedule.event_type is None and schedule.handler not in app.job_handlers:
             raise ConfigError(
                 f"schedule {schedule.name!r} runs handler {schedule.handler!r}, which this application does not have",

@@ -1,7 +1,7 @@
 """The pools of one run of a worker."""
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Final
@@ -22,7 +22,12 @@ def selecting_pools(app: object, pool: str | Sequence[str] | None) -> Iterator[N
         _SELECTION.reset(token)
 
 
-def with_selected_pools(app: object, settings: WorkerSettings) -> WorkerSettings:
-    """Return ``settings`` with the pools that :func:`selecting_pools` has set for the application, if any."""
+def with_selected_pools(app: object, settings: WorkerSettings, aliases: Mapping[str, str]) -> WorkerSettings:
+    """Return ``settings`` with the pools that :func:`selecting_pools` has set for the application, if any.
+
+    ``aliases`` has other names for pools.
+    """
     selected_app, pools = _SELECTION.get()
-    return replace(settings, pools=pools) if selected_app is app else settings
+    names = pools if selected_app is app else settings.pools
+    pools = tuple(dict.fromkeys(aliases.get(name, name) for name in names))
+    return settings if pools == settings.pools else replace(settings, pools=pools)

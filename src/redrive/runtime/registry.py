@@ -46,7 +46,7 @@ from redrive.worker.threads import Threads
 lazy from redrive.jobs.producer.scheduled_events import publish_runs, scheduled_event
 lazy from redrive.jobs.results import Results
 lazy from redrive.jobs.schedules.definition import build, parse_schedules
-lazy from redrive.jobs.schedules.runs import InsertRuns, ScheduledRun
+lazy from redrive.jobs.schedules.runs import InsertRuns, PrepareRuns, ScheduledRun
 lazy from redrive.webhooks.handler import Confirm
 
 
@@ -77,6 +77,10 @@ class HandlerRegistry(Producer):
         """Handlers whose own options or task defaults set ``store_error_message``, which overrides the setting."""
         self._store_error_message_setting = False
         self._schedules: dict[str, Schedule] = {}
+        self._run_senders: dict[tuple[str, str], PrepareRuns] = {}
+        """The functions with which another library sends a schedule's runs, by schedule and handler."""
+        self._pool_aliases: Mapping[str, str] = {}
+        """The pool of each of another library's queues."""
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
         super().__init__(
@@ -344,6 +348,10 @@ class HandlerRegistry(Producer):
             events = [scheduled_event(run.schedule, run.due_at) for run in runs]
             yield partial(publish_runs, self.ledger, self._event_request(events, None), runs)
             return
+        if send_runs := self._run_senders.get((runs[0].schedule.name, runs[0].schedule.handler)):
+            with send_runs(runs) as insert_sent:
+                yield insert_sent
+            return
         specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
         with scopes.block(), self._enqueue_middleware(specs) as chain:
             locked = [with_schedule_lock(spec, run.schedule) for spec, run in zip(specs, runs, strict=True)]
@@ -394,7 +402,7 @@ class HandlerRegistry(Producer):
             settings = settings._for_threads()
         if any(job.outlasts_drain for job in jobs):
             settings = settings._with_full_drain()
-        return with_selected_pools(self, self._fit_slots(settings))
+        return with_selected_pools(self, self._fit_slots(settings), self._pool_aliases)
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:

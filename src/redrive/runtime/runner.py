@@ -392,7 +392,7 @@ async def prepare_ledger(app: AppInternals, stopping: asyncio.Event, *, is_burst
     if app.services is not None:
         services = DeclaredServices(app.ledger, app.services, app.address_policy)
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))
-    if app.configured_limits is not None:
+    if app.configured_limits is not None or app.declared_rates:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))

@@ -43,7 +43,7 @@ def select_handlers(app: AppInternals) -> list[str]:
 
 def unknown_pool_warnings(app: AppInternals) -> list[str]:
     """Describe each selected pool that may be misspelled. That is not an error, because any call can name a pool."""
-    known = {DEFAULT_POOL}
+    known = {DEFAULT_POOL, *app.pool_aliases.values()}
     for job in app.job_handlers.values():
         known.update(job.django_queues, [job.pool or DEFAULT_POOL])
         if is_django_queue(job.name):

@@ -1,6 +1,7 @@
 """Records each message as the broker delivers it, before it is decompressed or any application code sees it."""
 
 import math
+import re
 import time
 from dataclasses import dataclass
 from typing import Any, Final
@@ -119,8 +120,15 @@ def find_route(celery_app: Any, delivery_info: Any) -> TaskRoute:
         for binding in (queue, *queue.bindings)
         if binding.exchange is not None and binding.exchange.name == exchange and not isinstance(queue, Broadcast)
     ]
-    names = {name for name, key in bindings if key == routing_key} or {name for name, _ in bindings}
+    names = {name for name, key in bindings if _matches(key, routing_key)} or {name for name, _ in bindings}
     return TaskRoute(names.pop() if len(names) == 1 else None, exchange, routing_key)
+
+
+def _matches(binding_key: str | None, routing_key: str | None) -> bool:
+    """Match as a topic exchange does: ``*`` is one word, and ``#`` is any number of words."""
+    wildcards = {"*": r"\.[^.]*", "#": r"(\..*)?"}
+    pattern = "".join(wildcards.get(word) or re.escape(f".{word}") for word in (binding_key or "").split("."))
+    return re.fullmatch(pattern, f".{routing_key or ''}") is not None
 
 
 def _compressed_body(message: Any, raw_message: Any) -> Any:

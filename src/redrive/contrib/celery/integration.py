@@ -19,7 +19,7 @@ from redrive.contrib.celery.reader import CeleryReportReader
 from redrive.contrib.celery.tracking import RequestObserver
 from redrive.contrib.celery.writer import ReportWriter
 from redrive.domain.values import check_slug, duration_us
-from redrive.errors import InvalidInput
+from redrive.errors import ConfigError, InvalidInput
 
 _KIND: Final = "celery"
 
@@ -52,8 +52,11 @@ def capture(
 
     Raises:
         InvalidInput: An argument is invalid, or ``app`` has a broker queue with this name.
+        ConfigError: ``celery_app`` has been passed to :func:`run_on`.
     """
     check_types(celery_app, app, tenant)
+    if hasattr(celery_app, "redrive_bridge"):
+        raise capture_conflict()
     if not (watch_us := duration_us(watch, "watch")):
         raise InvalidInput("watch must be greater than 0", param="watch")
     if check_slug(name, "name", max_length=80) in app.queues and app.queues[name].kind != _KIND:
@@ -72,7 +75,16 @@ def capture(
         find_tenants=partial(find_tenants, tenant),
     )
     app.add_queues({name: queue})
+    celery_app.redrive_is_captured = True
     _connect_signals(celery_app, ReportWriter(app, queue, tenant, backup), partial(refuse_collision, app, queue))
+
+
+def capture_conflict() -> ConfigError:
+    """Return the error for a Celery application that is passed to both ``capture`` and ``run_on``."""
+    return ConfigError(
+        "capture and run_on cannot be used for the same Celery application",
+        hint="remove the call to capture: with run_on, every failed task is already a dead letter",
+    )
 
 
 def check_types(celery_app: object, app: object, tenant: object) -> None:

@@ -342,20 +342,22 @@ def clear_limit(
     return set_limit(tx, now, scope, limit or Limit(), actor=actor, reason=reason, origin=origin, cleared=True)
 
 
-def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str) -> None:
-    """Apply the configured limits, except where an operator has overridden them. Idempotent."""
+def apply_configured(
+    tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str, only: Collection[Gate] | None = None
+) -> None:
+    """Apply the configured limits to all scopes or ``only`` some, except where an operator has overridden them."""
     for scope, limit in limits.items():
         validate_limit(scope, limit)
-    if not _config_changes(tx, limits):
+    if not _config_changes(tx, limits, only):
         return  # the common case: avoid the lock, which would block claims
     tx.rows(sql("limit_scopes_lock"))
-    changes = _config_changes(tx, limits)
+    changes = _config_changes(tx, limits, only)
     lock_rows(tx, changes.keys())
     for scope, limit in changes.items():
         set_limit(tx, now, scope, limit, actor=actor, origin=CONFIGURATION)
 
 
-def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
+def _config_changes(tx: Tx, limits: Mapping[Gate, Limit], only: Collection[Gate] | None) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
     stored_rows = {scope: row for scope, row in load_rows(tx, limits).items() if row.origin not in (None, ADAPTIVE)}
     changes = {row.gate: Limit() for row in list_rows(tx, origin=CONFIGURATION) if row.gate not in limits}
@@ -366,7 +368,7 @@ def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
                 changes[scope] = limit
         elif row.origin == CONFIGURATION and row.limit != _with_default_burst(limit):
             changes[scope] = limit
-    return changes
+    return {scope: limit for scope, limit in changes.items() if only is None or scope in only}
 
 
 def _with_default_burst(limit: Limit) -> Limit:

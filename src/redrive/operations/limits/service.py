@@ -76,11 +76,22 @@ class Limits:
     ``configured`` holds the application's limits, which apply unless an operator overrides them. It identifies
     destinations by ID or name. A name applies separately to each webhook destination with that name in any tenant. It
     also applies to the job destination with that name, if jobs have used it or no webhook destination has the name.
+    ``declared_rates`` has the rates of Celery's tasks, which apply where ``configured`` has no rate.
     """
 
-    def __init__(self, ledger: Ledger, configured: Mapping[Gate, Limit] | None = None) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        configured: Mapping[Gate, Limit] | None = None,
+        declared_rates: Mapping[Gate, Rate | None] | None = None,
+    ) -> None:
         self._ledger = ledger
         self._configured = dict(configured or {})
+        # An application that configures no limits must not remove those of another one on the ledger.
+        self._own_scopes = declared_rates.keys() if declared_rates and configured is None else None
+        for scope, rate in (declared_rates or {}).items():
+            if rate is not None and (limit := self._configured.get(scope, Limit())).rate is None:
+                self._configured[scope] = replace(limit, rate=rate)
 
     @operation(Role.VIEWER, "view limits", route=get("/limits", "list_limits", page_key=_page_key))
     def list(self, *, actor: str = "library") -> builtins.list[LimitView]:
@@ -221,7 +232,7 @@ class Limits:
 
         def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
             limits = self._configured_by_id(tx)
-            limit_scopes.apply_configured(tx, now, limits, actor=actor)
+            limit_scopes.apply_configured(tx, now, limits, actor=actor, only=self._own_scopes)
             return [error for scope in limits if (error := scope_names.pattern_error(tx, scope))]
 
         for error in self._ledger.transact_sync(write):

@@ -18,8 +18,8 @@ class TaskAttempt:
     task_id: str
     retries: int
     tenant: str
-    seq: int
-    """The task's job, which owns the states that the attempt stores."""
+    seq: int | None
+    """The task's job, which owns the states that the attempt stores. None while a schedule sends a task."""
     is_sensitive: bool
     has_body_ended: bool = False
     writes: list[Write] = field(default_factory=list)

@@ -10,10 +10,13 @@ from celery.app import trace
 from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
+from redrive.contrib.celery.backend.beat import register_schedules
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.checks import check_settings
 from redrive.contrib.celery.backend.chords import JOIN_HANDLER, JOIN_POLICY, run_join
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
 from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
+from redrive.contrib.celery.backend.queues import declare_queues, declare_rates
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.policy import JOBS
@@ -32,6 +35,11 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
     celery = bridge.celery
     celery.loader.import_default_modules()
     celery.finalize()
+    if not celery.conf.task_always_eager:  # test settings need no broker, beat or worker
+        check_settings(celery)
+        register_schedules(bridge)
+        declare_queues(bridge)
+        declare_rates(bridge)
     if bridge.threads:
         for task in celery.tasks.values():
             refuse_in_threads(task.name, task.time_limit, task.soft_time_limit)

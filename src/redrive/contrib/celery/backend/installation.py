@@ -8,14 +8,15 @@ from uuid import UUID
 from celery import Celery
 
 from redrive.app import Redrive
-from redrive.contrib.celery.backend.bridge import CeleryBridge
-from redrive.contrib.celery.backend.results import LedgerBackend
-from redrive.contrib.celery.backend.transport import LedgerTransport
-from redrive.contrib.celery.integration import check_types
+from redrive.contrib.celery.backend.checks import check_version, refuse_celery_programs
+from redrive.contrib.celery.integration import capture_conflict, check_types
 from redrive.contrib.celery.reports import TaskCall
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
+lazy from redrive.contrib.celery.backend.bridge import CeleryBridge
 lazy from redrive.contrib.celery.backend.handlers import register_tasks
+lazy from redrive.contrib.celery.backend.results import LedgerBackend
+lazy from redrive.contrib.celery.backend.transport import LedgerTransport
 
 
 def run_on(
@@ -42,7 +43,8 @@ def run_on(
 
     Raises:
         InvalidInput: An argument has the wrong type.
-        ConfigError: One of the applications has already been passed to this function.
+        ConfigError: One of the applications has already been passed to this function or to :func:`capture`, or
+            the installed version of Celery is not supported.
     """
     check_types(celery_app, app, tenant)
     require_type(sensitive, bool, "sensitive")
@@ -52,21 +54,28 @@ def run_on(
             "run_on has already been called for one of these applications",
             hint="call it once, and give each Celery application its own redrive application",
         )
+    if hasattr(celery_app, "redrive_is_captured"):
+        raise capture_conflict()
+    check_version()  # before the lazy imports, which need Celery's internals
+    refuse_celery_programs()
     bridge = celery_app.redrive_bridge = CeleryBridge(celery_app, app, tenant, sensitive, threads)
     _redirect(bridge)
     app._handler_loaders = (_HandlerLoader(bridge),)
 
 
 def _redirect(bridge: CeleryBridge) -> None:
-    """Replace the connection for sending, and the result backend. ``celery worker`` still reads the old broker."""
+    """Replace the configured broker and result backend. A connection to any other URL stays the caller's own."""
     celery, connect_to_broker = bridge.celery, bridge.celery.connection_for_write
 
     def connect(url: str | None = None, **options: Any) -> Any:
-        if url is not None:
+        if url and url not in (celery.conf.broker_url, celery.conf.broker_write_url, celery.conf.broker_read_url):
             return connect_to_broker(url, **options)
         return celery.amqp.Connection(transport=LedgerTransport, transport_options={"bridge": bridge})
 
-    celery.connection_for_write, celery.backend_cls = connect, LedgerBackend
+    celery.connection_for_write = celery.connection_for_read = connect
+    celery.backend_cls = LedgerBackend
+    if celery.set_as_current:  # otherwise, a shared task in another thread would use CELERY_BROKER_URL
+        celery.set_default()
     # The application may already have sent a task or read a result.
     celery._pool = celery._backend_cache = None
     celery._local = threading.local()

@@ -12,6 +12,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import closing_attempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.queues import pool_of
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.contrib.celery.reports import TaskCall
 from redrive.domain.actor import DEFAULT_TENANT
@@ -71,7 +72,7 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | No
         tenant=_find_tenant(bridge, payload) or DEFAULT_TENANT,
         at=eta,
         policy=(bridge.app._registered_policy(handler) if task is None else None) or policy_of(task),
-        pool=None if queue == bridge.celery.conf.task_default_queue else queue,
+        pool=pool_of(bridge.celery, queue),
         timeout=None if time_limit == getattr(task, "time_limit", None) else time_limit or None,
         expires=expires if can_expire else None,
         # A workflow's next step carries a task's result, and its first step carries the arguments of all others.
