@@ -24,7 +24,7 @@ EXTRAS = {
     "redis": "Redis and Valkey",
     "reload": "Restarting a worker when files change",
     "reports": "HTML reports on retry policies",
-    "celery": "A dead-letter queue for Celery",
+    "celery": "[Running Celery tasks](../start/celery.md), or a dead-letter queue for them",
     "sentry": "Error reporting to Sentry",
     "sqs": "Amazon SQS",
 }

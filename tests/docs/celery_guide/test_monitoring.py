@@ -48,7 +48,18 @@ def test_enqueue_middleware_sees_the_call_and_then_the_job(app, box, record, cal
     assert calls == [{"value": 1}, job.delivery_id]
 
 
-@row("`task_failure`, `on_failure`")
+@row("`on_failure`, `link_error`")
+def test_failure_callback_gets_the_arguments(app, box, record, calls):
+    @app.task(name="charge", max_attempts=1, on_failure=record)
+    def charge(value):
+        raise KeyError
+
+    charge.enqueue(7)
+    box.drain(may_die=True)
+    assert calls == [7]
+
+
+@row("`task_failure`")
 def test_dead_letter_hook_follows_the_last_attempt(app, box, fail, calls):
     @app.hooks.around_job
     def catch(ctx, payload):

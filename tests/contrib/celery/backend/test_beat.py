@@ -18,6 +18,8 @@ from redrive.errors import ConfigError
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.runtime.periodic import create_scheduler
 
+pytestmark = pytest.mark.promise("celery-beat")
+
 
 class Sunrise(schedule):
     """Stands in for ``solar``, which needs another package."""

@@ -16,6 +16,7 @@ from redrive.contrib.celery import capture, run_on
 from redrive.contrib.celery.backend import checks
 from redrive.errors import ConfigError
 
+pytestmark = pytest.mark.promise("celery-refusals")
 FANOUT = Exchange("news", type="fanout")
 UNSUPPORTED = {
     "task_serializer": {"task_serializer": "pickle"},

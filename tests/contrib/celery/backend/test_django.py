@@ -6,19 +6,10 @@ from pathlib import Path
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 from tests.support.django_rig import Project
+from tests.support.pages import examples
 
 pytestmark = [pytest.mark.slow, pytest.mark.django, pytest.mark.promise("celery-calls")]
-CELERY_MODULE = """
-from celery import Celery
-
-from redrive.contrib.celery import run_on
-from redrive.contrib.django import app as redrive_app
-
-app = Celery("shop")
-app.config_from_object("django.conf:settings", namespace="CELERY")
-app.autodiscover_tasks()
-run_on(app, redrive_app)
-"""
+CELERY_MODULE = examples("start/celery")[1]
 TASKS_MODULE = """
 from celery import shared_task
 from django.contrib.auth.models import Group

@@ -14,7 +14,7 @@ from redrive.errors import ConfigError
 from redrive.runtime.selection import unknown_pool_warnings
 from redrive.worker.settings import WorkerSettings
 
-pytestmark = [pytest.mark.slow, pytest.mark.full_except("sqlite")]
+pytestmark = [pytest.mark.slow, pytest.mark.full_except("sqlite"), pytest.mark.promise("celery-queues-and-rates")]
 
 
 def run_pool(rig, pool):
