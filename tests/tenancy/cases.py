@@ -139,6 +139,7 @@ def cases(world, tenant):
         "limits.list_blocked": whole_ledger,
         "operations.search": searches(DeliveryFilter),
         "operations.find": [{"text": "e", **call} for call in searches(DeliveryFilter)],
+        "operations.celery_jobs": calls_with("task_id", tenant.event_key),
         "operations.show": delivery(),
         "operations.find_by_key": [
             *calls_with("text", tenant.event, tenant.event_key),

@@ -144,6 +144,7 @@ WITHOUT_COMMAND = {
     *("batches.results", "dead_letters.export_page", "dead_letters.preview", "destinations.get", "erasures.advance"),
     *("history.destination", "history.event", "history.redrive", "insight.describe_blocks"),
     *("insight.failing_destinations", "insight.overview", "limits.apply", "limits.list_blocked", "list_pauses"),
+    "operations.celery_jobs",
     *("operations.arguments", "operations.attempts", "operations.destination_names", "operations.find_by_key"),
     *("operations.has_result", "operations.naming.check_known", "operations.naming.destination_key"),
     *("operations.naming.destinations", "operations.naming.find_destination", "operations.naming.labels"),

@@ -1,6 +1,7 @@
 """One-line summaries of jobs' arguments, for lists."""
 
 import json
+import re
 from typing import Any, Final
 
 from redrive.domain.redaction import blank_controls, redact_credentials
@@ -9,11 +10,18 @@ PREFIX_BYTES: Final = 2048
 """Number of bytes at the start of a payload from which its summary is built."""
 MAX_LENGTH: Final = 120
 _MAX_ARGUMENT_LENGTH: Final = 60
+_CELERY_CALL: Final = re.compile(
+    r'\{"args":\[.*?\],(?:"kwargs":\{.*?\}(?=,"workflow":\{)|"headers":\{.*?\},"kwargs":\{.*?\}(?=,"properties":\{))'
+)
+"""The start of a Celery message, up to the end of its arguments. A corrected message has sorted keys."""
+_UUID_GROUPS: Final = re.compile("(.{8})(.{4})(.{4})(.{4})(.{12})")
 
 
 def summarize_arguments(prefix: bytes) -> str:
     """Format the start of a JSON payload as ``order=7, to="ada"``, with credentials masked. The result may be empty."""
     text = prefix.decode("utf-8", "ignore")
+    if call := _CELERY_CALL.match(text):  # a long workflow can exceed the prefix
+        text = call[0] + ',"workflow":{},"headers":{}}'
     try:
         arguments = [_format_argument(name, value) for name, value in split_arguments(json.loads(text))]
     except ValueError, RecursionError:  # the payload is longer than the prefix
@@ -28,6 +36,8 @@ def split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
     match payload:
         case {"task": str(), "args": list(args), "kwargs": dict(kwargs)}:  # a Django task
             return [*((None, value) for value in args), *kwargs.items()]
+        case {"args": list(args), "kwargs": dict(kwargs), "workflow": dict(), "headers": dict()}:  # a Celery task
+            return [*((None, value) for value in _untag(args)), *zip(kwargs, _untag([*kwargs.values()]), strict=True)]
         case dict():
             named, positional = dict(payload), []
             if isinstance(named.get("*"), list):  # a typed task's *args
@@ -36,6 +46,20 @@ def split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
                 del named["**"]
             return [*((None, value) for value in positional), *named.items()]
     return [] if payload is None else [(None, payload)]
+
+
+def _untag(value: Any) -> Any:
+    """Replace the objects in which Celery wraps UUIDs, decimals and times with their usual text."""
+    match value:
+        case {"__type__": "uuid", "__value__": {"hex": str(digits)}}:
+            return _UUID_GROUPS.sub(r"\1-\2-\3-\4-\5", digits)
+        case {"__type__": str(), "__value__": str(text)}:
+            return text
+        case dict():
+            return {name: _untag(item) for name, item in value.items()}
+        case list():
+            return [_untag(item) for item in value]
+    return value
 
 
 def _format_argument(name: str | None, value: Any) -> str:

@@ -75,7 +75,8 @@ def split_tenant(text: str) -> tuple[str | None, str]:
 def payload_matches(words: list[SearchWord], content_type: str, payload: bytes, *, whole_words: bool = False) -> bool:
     """Return whether a payload, which may be truncated, has all the words."""
     text = payload.decode("utf-8", "replace")
-    if "\\" not in text:  # without escapes, most payloads are ruled out before they are parsed
+    # Most payloads are ruled out before they are parsed. Escapes and Celery's UUIDs differ from their values.
+    if "\\" not in text and '"__type__":"uuid"' not in text:
         folded = _fold(text)
         for word in words:
             if word.value not in folded:
@@ -104,11 +105,11 @@ def _members(content_type: str, text: str) -> Iterator[tuple[str | None, str]]:
                 return
             text = body
             document = _JSON.decode(text)
+        pending: list[tuple[str | None, Any]] = split_arguments(document)
     except ValueError, RecursionError:  # not JSON, or truncated
         yield _NO_NAME, text
         yield from ((name, quoted or bare) for name, quoted, bare in _SCALAR_MEMBER.findall(text))
         return
-    pending: list[tuple[str | None, Any]] = split_arguments(document)
     while pending:
         name, value = pending.pop()
         if isinstance(value, dict):

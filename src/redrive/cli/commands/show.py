@@ -19,7 +19,7 @@ from redrive.operations.show.subjects import identify
 Subject = Annotated[
     str,
     typer.Argument(
-        help="ID (dlv_, evt_, bch_, rdr_, dst_, flr_, att_, gen_ or tok_...), sweep ID or destination name",
+        help="ID (dlv_, evt_, bch_, rdr_, dst_, flr_, att_, gen_ or tok_...), Celery ID, sweep ID or destination name",
         metavar="ID",
         autocompletion=complete_destination,
     ),

@@ -40,6 +40,7 @@ from redrive.health.repeated_attempts import RepeatedAttempts, attempt_numbers, 
 from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence
 from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
+from redrive.ledger.tables.celery_states import is_celery_job
 
 _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
@@ -116,6 +117,8 @@ def show(visit: UserContext) -> Response:
         headline=_headline(explanation, visit.now),
         explanation=explanation,
         is_imported=any(entry.kind == IMPORTED for entry in entries),
+        is_celery=view.event_type is None
+        and visit.app.ledger.read_sync(lambda tx: is_celery_job(tx, resolve_seq(tx, view.id), view.key)),
         closed=_is_discarded(entries),
         is_resendable=not view.event_id and any(entry.kind in ("imported", "copy_of") for entry in entries),
         may=replay_safety(view, policy, repeats),

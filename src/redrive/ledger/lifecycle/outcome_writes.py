@@ -34,7 +34,7 @@ def _send_task(tx: Tx, now: int, task_id: str, request: str) -> int:
     (result,) = tx.ledger.accept_own(tx, now, [job])
     if result.decided is AcceptResult.CONFLICT:
         (result,) = tx.ledger.accept_own(tx, now, [as_repeated(job)])
-        celery_states.put_state(tx, now, task_id, "job", "", job.tenant, result.seq)
+        celery_states.add_job(tx, now, task_id, job.tenant, result.seq)
     if tx.ledger.announce not in tx.after_commit:
         tx.after_commit.append(tx.ledger.announce)
     return result.seq
@@ -42,6 +42,7 @@ def _send_task(tx: Tx, now: int, task_id: str, request: str) -> int:
 
 _WRITERS: Final[dict[str, Callable[..., object]]] = {
     "send_task": _send_task,
+    "add_job": celery_states.add_job,
     "put_state": celery_states.put_state,
     "delete_states": celery_states.delete_states,
     "forget_task": celery_states.forget_task,

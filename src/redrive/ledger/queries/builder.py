@@ -48,10 +48,13 @@ from redrive.ledger.queries.schema import (
     worker,
 )
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.celery_states import find_jobs
 from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
 """Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
+_MAX_CELERY_JOBS: Final = 200
+"""Number of jobs with one Celery ID that a statement lists. A search scans for an ID that has more."""
 _SMALL_SCOPE: Final = 5_000
 """Number of deliveries up to which it is cheap to scan all of a destination's or tenant's, whatever others queued."""
 _MEDIUM_SCOPE: Final = 100_000
@@ -270,7 +273,7 @@ def _plan_search(
     states = _state_clauses(tx, filters) + disposition_clauses
     deliveries = equality_clauses(d, filters, ("key",))
     access_path: Start | None = None
-    if seqs := _find_delivery_seqs(tx, filters):
+    if seqs := celery_key_seqs(tx, filters) or _find_delivery_seqs(tx, filters):
         deliveries.append(sa.or_(*(d.seq == seq for seq in seqs)))
         access_path = "seq"
     if event_seqs := _find_event_seqs(tx, filters):
@@ -355,7 +358,23 @@ def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> li
     return clauses
 
 
-def _find_delivery_seqs(tx: Tx, filters: DeliveryFilter) -> list[int]:
+def celery_key_seqs(tx: Tx, filters: DeadLetterFilter | DeliveryFilter) -> list[int]:
+    """Return seqs that include every match if the filters name a Celery task and its ID, or else an empty list.
+
+    Without a handler, the key may also be that of other jobs, which only a scan finds.
+    """
+    if filters.handler is None or not filters.key:
+        return []
+    jobs = find_jobs(tx, filters.key, None if filters.tenant is None else [filters.tenant])
+    tenant_by_seq = {seq: tenant for seq, tenant, handler in jobs if handler == filters.handler}
+    if len(tenant_by_seq) > _MAX_CELERY_JOBS:
+        return []
+    # The task may have become a native one, with the same name and keys.
+    scopes = (replace(filters, tenant=tenant) for tenant in set(tenant_by_seq.values()))
+    return [*tenant_by_seq, *(seq for scope in scopes for seq in _find_delivery_seqs(tx, scope))]
+
+
+def _find_delivery_seqs(tx: Tx, filters: DeadLetterFilter | DeliveryFilter) -> list[int]:
     """Look up the deliveries whose IDs derive from the filters' handler, tenant and key, if all three are set."""
     if filters.handler is None or filters.tenant is None or not filters.key or is_django_queue(filters.handler):
         return []

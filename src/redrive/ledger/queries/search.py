@@ -17,6 +17,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.queries.ambiguity import with_effects
 from redrive.ledger.queries.builder import (
     bounded_statement,
+    celery_key_seqs,
     delivery_statement,
     lateral_lookup,
     small_key_members,
@@ -281,8 +282,10 @@ def _invalid_cursor() -> InvalidInput:
 
 
 def _candidate_seqs(tx: Tx, filters: DeadLetterFilter) -> list[int] | None:
-    """Return the only deliveries that can match, if the filters name them or their small lock or sequence."""
-    return small_key_members(tx, filters) if filters.deliveries is None else resolve_seqs(tx, filters.deliveries)
+    """Return the only deliveries that can match, if the filters name them, a Celery ID or a small lock or sequence."""
+    if filters.deliveries is not None:
+        return resolve_seqs(tx, filters.deliveries)
+    return celery_key_seqs(tx, filters) or small_key_members(tx, filters)
 
 
 def _dead_clauses(

@@ -17,6 +17,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.search import parse_delivery_cursor, search_deliveries
 from redrive.ledger.records import SearchPage
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.celery_states import find_jobs
 from redrive.ledger.tx import Tx, int_array
 
 _TIME_LIMIT_S: Final = 0.5
@@ -40,14 +41,16 @@ def search_text(
     """
     deadline = time.monotonic() + _TIME_LIMIT_S
     prefer_index_scans(tx)
-    seqs: list[int] = []
+    # The first page has the job of a Celery ID, however old it is, and the scan skips that job.
+    celery_seq = _find_celery_job(tx, text.whole_key, filters)
+    seqs = [celery_seq] if celery_seq is not None and after is None else []
     partial_ids: list[str] = []
 
     def is_done() -> bool:
-        return len(seqs) == limit or time.monotonic() >= deadline
+        return len(seqs) >= limit or time.monotonic() >= deadline
 
     def page(stop: ScannedDelivery | None) -> SearchPage:
-        items = tuple(search_deliveries(tx, DeliveryFilter(), limit=limit, among=seqs).items) if seqs else ()
+        items = tuple(search_deliveries(tx, DeliveryFilter(), limit=len(seqs), among=seqs).items) if seqs else ()
         if stop is None:
             return SearchPage(items, None, None, payloads, tuple(partial_ids))
         return SearchPage(items, to_text("dlv", bytes(stop.raw_id)), stop.accepted_at, payloads, tuple(partial_ids))
@@ -55,7 +58,7 @@ def search_text(
     for rows, end in scan_ranges(tx, filters, parse_delivery_cursor(tx, after), _RANGE_ROWS, confined=confined):
         bodies = _read_payloads(tx, [row.seq for row in rows]) if payloads else repeat(_NO_PAYLOAD)
         for row, (content_type, body) in zip(rows, bodies, strict=False):
-            if _matches(text, row, content_type, body):
+            if row.seq != celery_seq and _matches(text, row, content_type, body):
                 seqs.append(row.seq)
                 if not _matches(text, row, content_type, body, whole_words=True):
                     partial_ids.append(to_text("dlv", bytes(row.raw_id)))
@@ -64,6 +67,14 @@ def search_text(
         if is_done():
             return page(end)
     return page(None)
+
+
+def _find_celery_job(tx: Tx, task_id: str, filters: DeliveryFilter) -> int | None:
+    """Return the seq of a Celery task's latest job in the filters' tenant, if it matches the filters."""
+    for seq, _, _ in find_jobs(tx, task_id, None if filters.tenant is None else [filters.tenant])[:1]:
+        if search_deliveries(tx, filters, limit=1, among=[seq]).items:
+            return seq
+    return None
 
 
 def _matches(

@@ -26,6 +26,15 @@ LEFT JOIN {schema}.delivery d ON d.seq = latest.seq
 LEFT JOIN {schema}.job_result r ON r.seq = latest.seq
 LEFT JOIN {schema}.celery_state c ON c.id = $1::bytea AND c.kind = 'task'
 
+-- name: celery_task_jobs
+-- Every job of a task, newest first. $1 id
+SELECT seq, tenant, handler FROM {schema}.delivery WHERE seq = ANY (ARRAY(
+  SELECT seq FROM {schema}.identity WHERE delivery_id = $1::bytea
+  UNION ALL SELECT seq FROM {schema}.celery_state WHERE id = $1::bytea AND kind = 'repeat')) ORDER BY seq DESC
+
+-- name: celery_job_is_repeat
+SELECT 1 FROM {schema}.celery_state WHERE seq = $1::bigint AND kind = 'repeat'
+
 -- name: purge_celery_states
 -- $1 seqs
 DELETE FROM {schema}.celery_state WHERE seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))

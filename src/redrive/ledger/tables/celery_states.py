@@ -1,5 +1,6 @@
 """The states of Celery's tasks and workflows that a job cannot hold. Rows are found by a task's or group's ID."""
 
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from redrive.domain.identity import derive_id
@@ -11,7 +12,8 @@ class CeleryState(NamedTuple):
     """A row of ``celery_state``, without its ID."""
 
     kind: str
-    """``task`` (its state), ``retry`` (its next message), ``job`` (its latest job, in ``seq``) or ``group``."""
+    """``task`` (its state), ``retry`` (its next message), ``job`` (its latest job, in ``seq``), ``repeat`` (each job
+    after its first) or ``group``."""
     part: str
     tenant: str
     seq: int | None
@@ -46,6 +48,23 @@ def find_task(tx: Tx, task_id: str) -> tuple[CeleryJob | None, CeleryState | Non
     (row,) = tx.rows(sql("celery_task_find"), (stored_id(task_id),))
     job, state = row[: len(CeleryJob._fields)], row[len(CeleryJob._fields) :]
     return None if job[0] is None else CeleryJob._make(job), None if state[0] is None else CeleryState._make(state)
+
+
+def find_jobs(tx: Tx, task_id: str, tenants: Collection[str] | None = None) -> list[tuple[int, str, str]]:
+    """Return the seq, tenant and handler of each job of a task, newest first. None stands for all tenants."""
+    rows = tx.rows(sql("celery_task_jobs"), (stored_id(task_id),))
+    return [(seq, tenant, handler) for seq, tenant, handler in rows if tenants is None or tenant in tenants]
+
+
+def is_celery_job(tx: Tx, seq: int, task_id: str) -> bool:
+    """Return whether a job runs the Celery task with this ID. The ID is the job's key, unless it is a correction."""
+    return any(job_seq == seq for job_seq, _, _ in find_jobs(tx, task_id))
+
+
+def add_job(tx: Tx, now: int, task_id: str, tenant: str, seq: int) -> None:
+    """Record a further job of a task as its latest. The job's delivery ID does not derive from the task's ID."""
+    put_state(tx, now, task_id, "job", "", tenant, seq)
+    put_state(tx, now, task_id, "repeat", str(seq), tenant, seq)
 
 
 def find_state(tx: Tx, celery_id: str, kind: str, part: str = "") -> CeleryState | None:

@@ -4,6 +4,7 @@ from redrive.domain import identity
 from redrive.domain.identity import Key
 from redrive.domain.values import check_slug
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.celery_states import find_jobs
 from redrive.ledger.tx import Tx
 from redrive.operations.bulk import candidates
 
@@ -17,4 +18,6 @@ def deliveries_of_key(tx: Tx, tenant: str, key: Key, handler: str, actor: str) -
     prefer_index_scans(tx)
     statements = ("deliveries_of_event_key", "deliveries_of_job_key", "dead_letters_of_pending_key")
     seqs = {seq for key_id in key_ids for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
+    if handler and isinstance(key, str):
+        seqs.update(seq for seq, _, job_handler in find_jobs(tx, key, [tenant]) if job_handler == handler)
     return [delivery.id for delivery in candidates.load(tx, sorted(seqs), actor)]

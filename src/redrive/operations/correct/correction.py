@@ -26,8 +26,10 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.celery_states import add_job
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
+from redrive.operations.correct.celery_tasks import check_celery_correction
 from redrive.operations.correct.messages import enqueue_corrected_message
 from redrive.operations.dead_letters.selected import preview_selected
 from redrive.operations.replays.preview import Selection
@@ -67,9 +69,12 @@ class Correction:
             (number,) = preview_selected(tx, selection, self._actor).numbers
             seq = timeline.resolve_seq(tx, delivery_id)
             view = timeline.load_delivery(tx, seq)
+            celery_id = check_celery_correction(tx, seq, view, payload)
             self._check_correctable(tx, seq, view)
             new_id = self._enqueue(tx, now, view, payload)
             new_seq = timeline.resolve_seq(tx, new_id)
+            if celery_id is not None:
+                add_job(tx, now, celery_id, view.tenant, new_seq)
             count_correction(tx, now, seq, view.id, new_seq, self._automatic_caller)
             if not discard(tx, {number: (CORRECTED, now, new_id, str(self._actor), reason)}):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")

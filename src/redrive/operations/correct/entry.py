@@ -39,7 +39,8 @@ class CorrectMixin(OperationHost):
         Args:
             delivery_id: ID of the dead-lettered delivery.
             payload: Corrected payload. For a task, its arguments by name, in their JSON form. For an imported message,
-                the new body: bytes and strings are sent unchanged, and other values as JSON.
+                the new body: bytes and strings are sent unchanged, and other values as JSON. For a Celery task that
+                ``run_on`` sent, its whole payload with changed ``args`` or ``kwargs``.
             reason: Explanation for the audit log.
             allow_in_doubt: Proceed although the original delivery may have taken effect. Check with the receiver first.
             tenant: Tenant that must own the delivery.

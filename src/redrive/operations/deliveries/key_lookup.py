@@ -13,23 +13,27 @@ from redrive.domain.identity import Key, from_text, is_id, key_text, possible_de
 from redrive.domain.typed_keys import candidate_keys
 from redrive.ledger.limits.scope_names import waiting_handlers
 from redrive.ledger.statements import ALL_ROWS, sql
-from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables import celery_states, foreign_letters
 from redrive.ledger.tx import Tx
 
 _MAX_CANDIDATE_IDS: Final = 20_000
+_MAX_CELERY_JOBS: Final = 50
 _NEWEST_DELIVERIES: Final = 1000
 """Number of deliveries whose handlers are tried, besides those of workers and of waiting deliveries."""
 
 
 def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None, *, scans_if_missing: bool) -> list[int]:
-    """Return the deliveries that a key, event ID or imported message's ID may refer to. The caller checks access."""
+    """Return the deliveries that a key, or an event, task or message ID, may refer to. The caller checks access."""
     if text.lower().startswith("evt_") and is_id(text.lower()):
         return _of_events(tx, [from_text("evt", text)])
+    celery_seqs = [seq for seq, _, _ in celery_states.find_jobs(tx, text, tenants)]
+    if celery_seqs and not scans_if_missing:  # with thousands of tenants, the lookups below would scan
+        return celery_seqs[:_MAX_CELERY_JOBS]
     keys = candidate_keys(text)
     names = [name for (name,) in tx.rows(sql("tenants_with_deliveries"))] if tenants is None else tenants
     tenant_keys = [(tenant, key) for tenant in names for key in keys]
     event_ids = [raw_id for tenant_key in tenant_keys for raw_id in possible_event_ids(*tenant_key)]
-    seqs = _of_events(tx, event_ids)
+    seqs = celery_seqs + _of_events(tx, event_ids)
     seqs += foreign_letters.seqs_with_key(tx, text, ALL_ROWS)
     handlers = _known_handlers(tx)
     may_derive = len(handlers) * len(event_ids) <= _MAX_CANDIDATE_IDS

@@ -32,6 +32,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.celery_states import find_jobs
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.times import format_utc
@@ -139,6 +140,21 @@ class Operations:
         return self._ledger.read_sync(
             lambda tx: timelines.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id))
         )
+
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/jobs/celery", "list_celery_jobs"))
+    def celery_jobs(self, task_id: str, *, actor: str = "library") -> Sequence[DeliveryView]:
+        """Return up to 50 jobs of a Celery task, newest first. It has several if it was replaced or sent again.
+
+        Args:
+            task_id: The task's ID in Celery.
+            actor: User whose permissions apply.
+        """
+
+        def query(tx: Tx) -> list[DeliveryView]:
+            seqs = [seq for seq, tenant, _ in find_jobs(tx, task_id) if can_access(actor, tenant, None)]
+            return [timelines.load_delivery(tx, seq) for seq in seqs[:PAGE_SIZE]]
+
+        return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def find_by_key(

@@ -1,12 +1,13 @@
 """``show``: the object that an ID or a name refers to."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final
 
 from redrive.domain.actor import Actor
 from redrive.domain.identity import attempt_id, from_text, is_id, replay_id
-from redrive.errors import NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.operations.context import ManagementApis
 lazy from redrive.access.tokens import TokenView
 lazy from redrive.ledger.records import DeliveryView
@@ -20,13 +21,17 @@ _PAGE_SIZE: Final = 500
 def identify(services: ManagementApis, subject: str, actor: str) -> tuple[str, str]:
     """Return a subject's kind, and the ID or name to look up. An attempt or a generation stands for its delivery.
 
-    The kind is ``sweep``, or the prefix of an ID, such as ``dlv``. Any other text is a destination's name (``dst``).
+    The kind is ``sweep``, or the prefix of an ID, such as ``dlv``. A Celery ID stands for its latest job, and any other
+    text is a destination's name (``dst``).
     """
     subject = subject.strip()
     if subject.startswith(("att_", "gen_")) and len(subject) == len("att_") + 26:
         return "dlv", _find_delivery(services, subject, actor)
     if is_id(subject) or subject.startswith(_PREFIXES):
         return subject[:3], subject
+    with suppress(InvalidInput, NotFound):  # an older server lacks the route, and blank text is reported below
+        for job in services.operations.celery_jobs(subject, actor=actor):
+            return "dlv", job.id
     return "sweep" if ":" in subject else "dst", subject
 
 

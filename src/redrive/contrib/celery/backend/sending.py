@@ -47,7 +47,7 @@ def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) 
             job = as_repeated(request.items[0])
             results = app._submit(replace(request, items=[job]), None)
             if results[0].refusal is None:
-                bridge.write(("put_state", task_id, "job", "", job.tenant, results[0].seq), joins_caller=True)
+                bridge.write(("add_job", task_id, job.tenant, results[0].seq), joins_caller=True)
         chain.result = app._to_jobs(request.items, results)
     app._after_write(None, None)
 
