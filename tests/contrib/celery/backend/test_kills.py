@@ -13,14 +13,14 @@ from tests.support.waiting import DEADLINE_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("celery-writes-with-outcome")]
 ROOT = Path(__file__).parents[4]
-WITH_LEASE = ("reserve.after_commit", "execute.before", "execute.after", "close.before_commit")
+AFTER_START = ("execute.before", "execute.after", "close.before_commit")
 OF_REAPER = ("reap.before_commit", "reap.after_commit")
 IN_CI = {
     ("close.before_commit", True, "failure"),
     ("close.before_commit", False, "success"),
     ("close.after_commit", False, "retry"),
 }
-POINTS = ("reserve.before_commit", *WITH_LEASE, "close.after_commit", *OF_REAPER)
+POINTS = ("reserve.before_commit", "reserve.after_commit", *AFTER_START, "close.after_commit", *OF_REAPER)
 CASES = [
     pytest.param(*case, marks=() if case in IN_CI else pytest.mark.full)
     for case in product(POINTS, (False, True), ("success", "failure", "retry"))
@@ -64,7 +64,9 @@ def test_killed_worker_neither_loses_nor_doubles_a_write(database, point, acks_l
             asyncio.run(app.ledger.reap(100, [0.5], ()))
             app.run(burst=True)
 
-        if point in (*WITH_LEASE, *OF_REAPER) and not acks_late:
+        is_lost = bool(execute(database, "SELECT 1 FROM {s}attempt WHERE category = 'worker_lost'"))
+        assert is_lost or point not in (*AFTER_START, *OF_REAPER)
+        if is_lost and not acks_late:
             assert (type(result.parent.result), result.state, *count_jobs(database)) == (
                 WorkerLostError,
                 "FAILURE",
