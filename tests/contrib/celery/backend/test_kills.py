@@ -29,7 +29,8 @@ CASES = [
 
 def kill_worker(url, point, acks_late):
     settings = {"WORKFLOWS_URL": url, "ACKS_LATE": str(acks_late), "REDRIVE_APP": "tests.support.celery_workflows:app"}
-    process = spawn("worker", cwd=ROOT, REDRIVE_FAILPOINT=f"{point}:1", **settings)
+    lease = ("--lease", "3s") if point in OF_REAPER else ()  # a new worker reaps only after part of a lease
+    process = spawn("worker", *lease, cwd=ROOT, REDRIVE_FAILPOINT=f"{point}:1", **settings)
     try:
         _, errors = process.communicate(timeout=DEADLINE_S)
     finally:
