@@ -161,6 +161,7 @@ def show(session: CliSession, replay_id: str) -> int | None:
         admin_command=preview.get("admin_command"),
         order_warnings=preview.get("order_warnings", ()),
         chord_members=preview.get("chord_members", 0),
+        errbacks_run=preview.get("errbacks_run", 0),
     )
     return 0
 

@@ -24,7 +24,13 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
-from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
+from redrive.operations.replays.preview_text import (
+    checkpoint_text,
+    chord_text,
+    errbacks_text,
+    last_replay_text,
+    retryable_text,
+)
 lazy from redrive.operations.replays.pacing import Pacing
 lazy from redrive.operations.replays.preview import PlanPreview
 
@@ -192,6 +198,7 @@ def show_preview(
         admin_command=found.admin_command,
         order_warnings=found.order_warnings,
         chord_members=found.chord_members,
+        errbacks_run=found.errbacks_run,
     )
 
 
@@ -252,6 +259,7 @@ def show_replay_notes(
     admin_command: str | None,
     order_warnings: Sequence[str] = (),
     chord_members: int = 0,
+    errbacks_run: int = 0,
 ) -> None:
     """Print the notes that end a preview or a saved plan. The arguments are fields of ``PlanPreview``."""
     if retryable:
@@ -262,6 +270,8 @@ def show_replay_notes(
         session.out.warn(f"last replay: {last_replay_text(last_replay)}")
     if chord_members:
         session.out.warn(f"chords: {chord_text(chord_members)}")
+    if errbacks_run:
+        session.out.warn(f"errbacks: {errbacks_text(errbacks_run)}")
     for warning in order_warnings:
         session.out.warn(f"order: {warning}")
 

@@ -312,6 +312,7 @@ def _render_preview(
             last_replay=shown_preview.last_replay,
             order_warnings=shown_preview.order_warnings,
             chord_members=shown_preview.chord_members,
+            errbacks_run=shown_preview.errbacks_run,
             checkpoints=shown_preview.checkpoints,
         ),
         search_box=None if selected.deliveries else SEARCH.box(visit),

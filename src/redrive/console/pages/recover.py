@@ -206,6 +206,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
             last_replay=widest.replay.last_replay,
             order_warnings=replay.order_warnings,
             chord_members=widest.replay.chord_members,
+            errbacks_run=widest.replay.errbacks_run,
             checkpoints=widest.replay.checkpoints,
         ),
         options=[

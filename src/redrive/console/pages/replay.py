@@ -111,6 +111,7 @@ def show(visit: UserContext) -> Response:
             last_replay=view.shown.get("last_replay", 0),
             order_warnings=view.shown.get("order_warnings", ()),
             chord_members=view.shown.get("chord_members", 0),
+            errbacks_run=view.shown.get("errbacks_run", 0),
         ),
         reasons=reasons,
         errors=visit.app.releases.errors(view.id, actor=visit.actor) if view.failed else (),

@@ -22,7 +22,13 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview import PlanPreview, PreviewGroup
-from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
+from redrive.operations.replays.preview_text import (
+    checkpoint_text,
+    chord_text,
+    errbacks_text,
+    last_replay_text,
+    retryable_text,
+)
 lazy from redrive.runtime.internals import AppInternals
 
 _PAGE_SIZE: Final = 50
@@ -121,6 +127,7 @@ def replay_notes(
     last_replay: int,
     order_warnings: Sequence[str] = (),
     chord_members: int = 0,
+    errbacks_run: int = 0,
     checkpoints: int = 0,
 ) -> list[PreflightCheck]:
     """Return the notes to show beside the button that confirms a replay, given these fields of its preview."""
@@ -131,6 +138,8 @@ def replay_notes(
         notes.append(PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay)))
     if chord_members:
         notes.append(PreflightCheck("warn", "warn", "Chord members", chord_text(chord_members)))
+    if errbacks_run:
+        notes.append(PreflightCheck("warn", "warn", "Errbacks have run", errbacks_text(errbacks_run)))
     return notes + [PreflightCheck("warn", "warn", "Sequence order", warning) for warning in order_warnings]
 
 

@@ -7,12 +7,15 @@ A chord's ``celery_state`` rows have its group's ID: ``chord`` (its counts, and 
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
-from typing import Any
+from typing import Any, Final
 
 from redrive.domain.outcome import Write
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.celery_states import CeleryState, delete_states, find_state, put_state, stored_id
 from redrive.ledger.tx import Tx
+
+_RANKS: Final = {"FAILURE": 0, "REVOKED": 1, "SUCCESS": 2}
+"""A member's outcome replaces only one of a lower rank, as after a replay or the discarding of its dead letter."""
 
 
 @dataclass(slots=True)
@@ -37,7 +40,8 @@ def _lock(tx: Tx, now: int, group_id: str, tenant: str) -> tuple[CeleryState, Ch
 def _save(tx: Tx, now: int, group_id: str, chord: CeleryState, counts: ChordCounts) -> None:
     if chord.status == "done" or (chord.status == "failed" and counts.revoked):  # no replay can complete it
         chord = chord._replace(status="done")
-        tx.run(sql("celery_chord_clear"), (stored_id(group_id),))
+        for kind in ("header", "part"):
+            delete_states(tx, now, group_id, kind)
     put_state(tx, now, group_id, *chord._replace(value=json.dumps(asdict(counts))))
 
 
@@ -50,7 +54,6 @@ def lock_chords(tx: Tx, now: int, writes: Iterable[Write]) -> None:
 def open_chord(tx: Tx, now: int, group_id: str, tenant: str, header: str | None) -> None:
     """Forget an earlier run of a chord, because a frozen signature keeps its group's ID."""
     tx.run(sql("celery_chord_clear"), (stored_id(group_id),))
-    delete_states(tx, now, group_id, "chord")
     if header is not None:
         put_state(tx, now, group_id, "header", "", tenant, None, "", header)
 
@@ -66,11 +69,11 @@ def resize_chord(tx: Tx, now: int, group_id: str, tenant: str, size: int | None)
 
 
 def return_part(send: Callable[..., int], tx: Tx, now: int, group_id: str, tenant: str, row: Any, join: Any) -> None:
-    """Store a member's outcome, and ``send`` the job ``join`` if it is the last. A success is never replaced."""
+    """Store a member's outcome, and ``send`` the job ``join`` if it is the last."""
     part = CeleryState(*row)
     chord, counts = _lock(tx, now, group_id, tenant)
     earlier = find_state(tx, group_id, "part", part.part)
-    if chord.status == "done" or (earlier is not None and earlier.status == "SUCCESS"):
+    if chord.status == "done" or (earlier is not None and _RANKS[earlier.status] >= _RANKS[part.status]):
         return
     put_state(tx, now, group_id, *part._replace(seq=None))  # it must outlast its job
     if earlier is None:

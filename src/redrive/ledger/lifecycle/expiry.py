@@ -9,6 +9,7 @@ from typing import Final
 from redrive.domain.delivery import EXPIRED_UNSTARTED, Disposition
 from redrive.domain.outcome import Category
 from redrive.domain.units import SECOND
+from redrive.ledger.lifecycle.celery_cancellations import enqueue_revoked
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.counters import RETENTION_US
 from redrive.ledger.tables.pools import expiry_time
@@ -46,6 +47,8 @@ def run_checks(tx: Tx, now: int, limit: int) -> tuple[int, int]:
         check_at = None
         if disposition == Disposition.NO_OP and category == Category.EXPIRED:
             expired[handler] += 1
+        elif disposition in (Disposition.CANCELLED, Disposition.DEAD):
+            enqueue_revoked(tx, now, seq)
         elif disposition == Disposition.LEASED and is_unattempted:
             check_at = now + _LEASED_RECHECK_US
         elif disposition == Disposition.WAITING and (check_at := expiry_time(tx, seq)) and check_at <= now:

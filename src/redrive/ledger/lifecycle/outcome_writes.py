@@ -13,6 +13,7 @@ from redrive.domain.identity import derive_id
 from redrive.domain.outcome import Category, Outcome, OutcomeKind, Write
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle import chords
+from redrive.ledger.lifecycle.celery_cancellations import revoke_task
 from redrive.ledger.tables import celery_states
 from redrive.ledger.tx import Tx
 lazy from redrive.ledger.tables.stored_request import load_request
@@ -46,6 +47,7 @@ _WRITERS: Final[dict[str, Callable[..., object]]] = {
     "put_state": celery_states.put_state,
     "delete_states": celery_states.delete_states,
     "forget_task": celery_states.forget_task,
+    "revoke_task": revoke_task,
     "open_chord": chords.open_chord,
     "resize_chord": chords.resize_chord,
     "return_part": partial(chords.return_part, _send_task),

@@ -44,6 +44,7 @@ def erase_page(tx: Tx, now: int, *, early: bool = False) -> bool:
         tx.run(sql("sensitive_erase_celery_states"), (int_array(tx, seqs),))
     if early and not entries:
         tx.run(sql("sensitive_erase_jobless_celery_states"))
+        tx.run(sql("celery_cancellations_drop"))  # also so that an adopted copy runs no errback for its cancellations
     if events := {event_seq for _, _, event_seq in entries if event_seq is not None}:
         # A resend or backfill holds this lock while it adds a delivery, which the next statement then sees.
         tx.rows(sql("purge_event_lock"), (int_array(tx, events),))

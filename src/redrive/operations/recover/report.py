@@ -83,6 +83,11 @@ class RecoveryReport(Record):
     left_out_reasons: Mapping[str, int] = field(default_factory=dict, hash=False)
     """``left_out`` by reason, such as ``paused`` (pass ``resume=True``) or ``in_doubt`` (see ``allow_in_doubt``)."""
 
+    @property
+    def errbacks_run(self) -> int:
+        """Number of replayed Celery tasks whose workflow has already run its errbacks."""
+        return 0 if self.replay is None else int(self.replay.shown.get("errbacks_run", 0))
+
 
 def left_out_by_reason(retry: BulkReport, replay: PlanPreview) -> dict[str, int]:
     """Count the waiting deliveries and dead letters that need another action, by reason."""

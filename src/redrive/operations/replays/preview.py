@@ -239,6 +239,8 @@ class PlanPreview(Record):
     """Warnings about deliveries that would run out of the order of their sequence."""
     chord_members: int = field(default=0, kw_only=True)
     """Number of eligible Celery tasks that belong to a chord, whose callback does not run after a replay."""
+    errbacks_run: int = field(default=0, kw_only=True)
+    """Number of eligible Celery tasks whose workflow has already run its errbacks."""
     resume_commands: tuple[str, ...] = field(default=(), kw_only=True)
     """Commands that end up to five of the pauses that exclude dead letters, in scopes that the user controls."""
     checkpoints: int = field(default=0, kw_only=True)
@@ -398,6 +400,7 @@ class PreviewBuilder:
         """The withdrawn deliveries of the current page, by seq."""
         self.held_seqs: set[int] = set()
         self.checkpoints = 0
+        self.errbacks_run = 0
         self.stopped_replay_of: dict[int, int] = {}
         """The number of the halted or unstarted replay that includes each delivery of the current page, by seq."""
         self.stopped_replays: Counter[int] = Counter()
@@ -474,6 +477,7 @@ class PreviewBuilder:
             )
         selected_seqs = int_array(self.tx, (seq for _, seq, _ in self.dead_letters[selected_before:]))
         self.checkpoints += self.tx.rows(sql("checkpoint_count"), (selected_seqs,))[0][0]
+        self.errbacks_run += self.tx.rows(sql("celery_errbacks_count"), (selected_seqs,))[0][0]
 
     def _load_tasks(self) -> None:
         """Find the duplicates and chord members among the current page's imported messages."""
@@ -562,6 +566,7 @@ class PreviewBuilder:
             order_warnings=tuple(self.order_warnings.texts(self.tx)),
             chord_members=self.chord_members,
             checkpoints=self.checkpoints,
+            errbacks_run=self.errbacks_run,
             admin_command=self._admin_command() if self.spent_ids else None,
             resume_commands=tuple(
                 islice(resume_commands(self.tx, self.blocking_pauses.values(), self.actor), _MAX_RESUME_COMMANDS)

@@ -21,6 +21,12 @@ def chord_text(count: int) -> str:
     return f"{subject} to a Celery chord, whose callback does not run after a replay; run the callback yourself"
 
 
+def errbacks_text(count: int) -> str:
+    """Warn that the failure of ``count`` Celery tasks has been handled, for example with a refund."""
+    tasks = "1 task" if count == 1 else f"{count:,} tasks"
+    return f"Celery's errbacks have already run for {tasks}; a replay continues the workflow, and does not undo them"
+
+
 def last_replay_text(count: int) -> str:
     """Warn that a replay is the last one that ``count`` deliveries can get without an admin."""
     deliveries = "1 delivery" if count == 1 else f"{count:,} deliveries"

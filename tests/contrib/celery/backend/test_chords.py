@@ -1,59 +1,27 @@
 """Chords count each member once, and run their body or their errbacks."""
 
-import asyncio
-from datetime import UTC, datetime
-
 import pytest
 from celery import chord, group
 from celery.exceptions import ChordError
+from tests.support.celery_chords import define_tasks, in_seconds, kinds, recover
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def tasks(rig):
-    """Return ``echo``, ``body`` and ``errback``. ``echo`` fails for the values in ``rig.failing``."""
-    rig.failing = set()
-
-    @rig.task
-    def echo(value):
-        if str(value) in rig.failing:
-            raise ValueError(value)
-        return value
-
-    @rig.task
-    def body(results):
-        rig.calls.append(results)
-        return results
-
-    @rig.task
-    def errback(request, exc, traceback):
-        rig.calls.append(type(exc))
-
-    return echo, body, errback
-
-
-def in_a_minute(rig):
-    return datetime.fromtimestamp(rig.harness.clock() / 1e6 + 60, UTC)
-
-
-def recover(rig, **selection):
-    asyncio.run(rig.app.ledger.register_worker("idle", [("echo", 1)]))  # a recovery needs a running worker
-    recovery = rig.app.recover(**selection or {"handler": "echo"}, allow_in_doubt=True, reason="fixed")
-    for _ in range(3):
-        rig.work(after_s=10)
-    return recovery
+    return define_tasks(rig)
 
 
 def test_body_gets_the_results_in_the_order_of_the_header(rig, tasks):
     echo, body, _ = tasks
-    result = chord([echo.s(1).set(eta=in_a_minute(rig)), echo.s(2).set(ignore_result=True), echo.s(3)])(body.s())
+    result = chord([echo.s(1).set(eta=in_seconds(rig, 60)), echo.s(2).set(ignore_result=True), echo.s(3)])(body.s())
     rig.work()
     assert result.state == "PENDING"
     rig.work(after_s=60)
 
     assert rig.calls == [[1, 2, 3]] == [result.get(timeout=0)]
-    assert rig.rows("SELECT kind FROM @celery_state WHERE kind = 'part'") == []
+    assert "part" not in kinds(rig)
 
 
 def test_members_can_be_chains_groups_and_chords(rig, tasks):
@@ -86,7 +54,7 @@ def test_member_can_replace_itself_or_add_a_member(rig, tasks):
 
     @rig.task(bind=True)
     def adding(self):
-        self.add_to_chord(echo.s(4).set(eta=in_a_minute(rig)))
+        self.add_to_chord(echo.s(4).set(eta=in_seconds(rig, 60)))
         return 3
 
     chord([replaced.s(), adding.s()])(body.s())
@@ -108,8 +76,7 @@ def test_failed_member_runs_the_errbacks_and_its_recovery_runs_the_body(rig, tas
     assert isinstance(result.result, ChordError)
     assert "ValueError" in str(result.result)
 
-    rig.failing = set()
-    recover(rig)
+    assert recover(rig).errbacks_run == 2
 
     assert rig.calls == [ChordError, [[1] if shape == "chord" else 1, 2, 3]]
     assert rig.celery.AsyncResult(result.id).state == "SUCCESS"

@@ -7,6 +7,7 @@ from typing import Any, Final
 from celery import current_task
 from celery.app.amqp import _callback_publish_retry
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.outcome import Outcome, Write
 from redrive.domain.results import EncodedResult
 
@@ -36,6 +37,11 @@ class TaskAttempt:
 
 
 RUNNING_ATTEMPT: Final[ContextVar[TaskAttempt | None]] = ContextVar("redrive_celery_attempt", default=None)
+
+
+def current_tenant() -> str:
+    """Return the tenant of the running attempt, or else the default tenant."""
+    return DEFAULT_TENANT if (attempt := RUNNING_ATTEMPT.get()) is None else attempt.tenant
 
 
 def closing_attempt() -> TaskAttempt | None:

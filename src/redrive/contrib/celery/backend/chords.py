@@ -10,20 +10,19 @@ from celery import states
 from celery._state import _task_stack
 from celery.app.task import Context as RequestContext
 from celery.backends.base import BaseBackend, _create_chord_error_with_cause
-from celery.exceptions import ChordError
+from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult, result_from_tuple
 from celery.utils.functional import _regen
 from kombu.utils import json as kombu_json
 
-from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
+from redrive.contrib.celery.backend.attempt import TaskAttempt, closing_attempt, current_tenant
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.sending import _build_request, _signature_names, chord_members
-from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.outcome import DELIVERED
-from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.sensitive import ENCRYPTED_PREFIX
 from redrive.errors import LedgerUnavailable
 from redrive.jobs.producer.job_spec import JobSpec
+from redrive.ledger.lifecycle.celery_cancellations import WORKFLOW_POLICY
 from redrive.ledger.lifecycle.chords import ChordCounts, read_chord
 from redrive.ledger.tables.celery_states import CeleryState
 from redrive.ledger.tables.stored_request import dump_request
@@ -32,7 +31,6 @@ lazy from redrive.contrib.celery.backend.execution import _running
 lazy from redrive.worker.context import Context
 
 JOIN_HANDLER: Final = "redrive.celery.chord"
-JOIN_POLICY: Final = JOBS.overlay(Policy(max_age="30d", on_unknown=OnUnknown.RETRY))
 
 
 class ChordBackend(BaseBackend):  # type: ignore[misc]
@@ -45,11 +43,11 @@ class ChordBackend(BaseBackend):  # type: ignore[misc]
         group_id, results = header_result_args
         is_nested = not isinstance(results, _regen) and any(isinstance(result, GroupResult) for result in results)
         header = self.encode(self.app.GroupResult(group_id, results).as_tuple()) if is_nested else None
-        self.bridge.write(("open_chord", group_id, _tenant(), header), joins_caller=True)
+        self.bridge.write(("open_chord", group_id, current_tenant(), header), joins_caller=True)
 
     def set_chord_size(self, group_id: str, chord_size: int | None) -> None:
         """Store the number of members. Celery calls this before it sends the last one."""
-        self.bridge.write(("resize_chord", group_id, _tenant(), chord_size), joins_caller=True)
+        self.bridge.write(("resize_chord", group_id, current_tenant(), chord_size), joins_caller=True)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Make a chord wait for one more member."""
@@ -63,12 +61,23 @@ class ChordBackend(BaseBackend):  # type: ignore[misc]
         status = state if state in states.PROPAGATE_STATES else states.SUCCESS
         row = self.bridge.new_state(request.id, "part", value, status, part=str(request.id))
         payload = {
-            "headers": {"id": f"{request.group}.chord"},
-            "group": request.group,
+            "headers": {"id": request.group},
             "body": request.chord,
             "member": {"id": request.id, "root_id": request.root_id, "delivery_info": request.delivery_info},
         }
         self.bridge.write(("return_part", request.group, row.tenant, row, _join_job(self.bridge, row.tenant, payload)))
+
+    def mark_as_revoked(self, task_id: str, reason: str = "", request: Any = None, **options: Any) -> None:
+        """Also end the later steps of the task's chain if a chord waits for them, which in Celery it does forever."""
+        super().mark_as_revoked(task_id, reason, request, **options)
+        if any(chord_members(chain := getattr(request, "chain", None))):
+            self._fail_chain(chain, TaskRevokedError(reason), state=states.REVOKED)
+
+    def _call_task_errbacks(self, request: Any, exc: Exception, traceback: Any) -> None:
+        """Record that the errbacks have run, for the preview of a replay."""
+        if request.errbacks and not request.is_eager and (attempt := closing_attempt()) is not None:
+            self.bridge.write(("put_state", attempt.task_id, "errbacks", str(attempt.seq), attempt.tenant, attempt.seq))
+        super()._call_task_errbacks(request, exc, traceback)
 
     def _fail_chain(self, chain: Any, exc: Exception, traceback: Any = None, **options: Any) -> None:
         super()._fail_chain(chain, exc, traceback, **options)
@@ -81,21 +90,17 @@ class ChordBackend(BaseBackend):  # type: ignore[misc]
             self.on_chord_part_return(member, state, exc)
 
 
-def _tenant() -> str:
-    return DEFAULT_TENANT if (attempt := RUNNING_ATTEMPT.get()) is None else attempt.tenant
-
-
 def _join_job(bridge: CeleryBridge, tenant: str, payload: dict[str, Any]) -> tuple[str, str]:
     """Return the ID and the stored request of the job that joins a chord's results."""
-    job_id, payload = payload["headers"]["id"], {**payload, "sent_at": time.time_ns()}
+    job_id, payload = f"{payload['headers']['id']}.chord", {**payload, "sent_at": time.time_ns()}
     is_sensitive = IS_SENSITIVE.get() or any(map(bridge.is_sensitive, _signature_names(payload["body"])))
-    spec = JobSpec(JOIN_HANDLER, payload, key=job_id, tenant=tenant, policy=JOIN_POLICY, sensitive=is_sensitive)
+    spec = JobSpec(JOIN_HANDLER, payload, key=job_id, tenant=tenant, policy=WORKFLOW_POLICY, sensitive=is_sensitive)
     return job_id, dump_request(_build_request(bridge, job_id, spec))
 
 
 def run_join(bridge: CeleryBridge, context: Context, payload: dict[str, Any]) -> None:
     """Send a chord's body with its members' results or, if a member has failed, run Celery's code for that."""
-    rows = bridge.app.ledger.read_sync(lambda tx: read_chord(tx, payload["group"]))
+    rows = bridge.app.ledger.read_sync(lambda tx: read_chord(tx, payload["headers"]["id"]))
     if not any((row.kind, row.status, row.seq) == ("chord", "joining", context._lease.seq) for row in rows):
         return  # the chord has been erased, or sent again
     is_sensitive = IS_SENSITIVE.get() or any((row.value or "").startswith(ENCRYPTED_PREFIX) for row in rows)
@@ -130,9 +135,10 @@ def _send_body(bridge: CeleryBridge, attempt: TaskAttempt, payload: dict[str, An
         attempt.writes.clear()
         error = exc if isinstance(exc, ChordError) else ChordError(f"Callback error: {exc!r}")
         backend.chord_error_from_stack(body, error)
-        backend.fail_members([body], error, states.FAILURE)  # this chord may be a member of another
+        is_final = failed is None or any(row.status == states.REVOKED for _, row, _ in parts)
+        backend.fail_members([body], error, states.REVOKED if is_final else states.FAILURE)  # in an outer chord
     join = failed and _join_job(bridge, attempt.tenant, payload)
-    attempt.writes.append(("end_join", payload["group"], attempt.tenant, join))
+    attempt.writes.append(("end_join", attempt.task_id, attempt.tenant, join))
 
 
 def _decode_parts(bridge: CeleryBridge, rows: list[CeleryState]) -> Iterator[tuple[float, CeleryState, Any]]:

@@ -23,6 +23,7 @@ from kombu.utils.imports import symbol_by_name
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.results import death_error
+from redrive.contrib.celery.backend.revocation import is_revoked
 from redrive.contrib.celery.backend.sending import read_time
 from redrive.contrib.celery.backend.time_limits import soft_time_limit
 from redrive.domain.celery_message import JSON
@@ -71,6 +72,11 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
         if not is_replay and request.expires and request.expires < datetime.now(UTC):
             attempt.has_body_ended = True
             request._announce_revoked("expired", False, None, True)
+            outcome = NO_OP
+        elif is_revoked(bridge, lease, payload["headers"]):
+            attempt.has_body_ended = True
+            request._announce_revoked("revoked", False, None, False)
+            bridge.write(("delete_states", task_id, "revoked"))  # the ID can be used again
             outcome = NO_OP
         else:
             outcome = _trace(bridge, task, request, attempt)

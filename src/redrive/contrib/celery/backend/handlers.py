@@ -11,21 +11,22 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.beat import register_schedules
-from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.bridge import FAILURE_CALLBACK, CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.checks import check_settings
-from redrive.contrib.celery.backend.chords import JOIN_HANDLER, JOIN_POLICY, run_join
+from redrive.contrib.celery.backend.chords import JOIN_HANDLER, run_join
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
 from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
 from redrive.contrib.celery.backend.queues import declare_queues, declare_rates
+from redrive.contrib.celery.backend.revocation import run_revoked
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.policy import JOBS
+from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKFLOW_POLICY
 from redrive.log_redaction import redact_record
 from redrive.process.running_job import IS_SENSITIVE
 from redrive.worker.error_details import package_of
 from redrive.worker.jobs import JobHandler
 
-FAILURE_CALLBACK: Final = "redrive.celery.on_failure"
 _CELERY_LOGGERS: Final = ("app.trace", "backends.base", "utils.dispatch.signal", "worker.request")
 _SENSITIVE_LOG_FIELDS: Final = frozenset({"args", "kwargs", "exc", "traceback", "return_value"})
 
@@ -52,7 +53,8 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
         for name in _CELERY_LOGGERS:
             logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)
         register_handler(bridge, FAILURE_CALLBACK, partial(run_failure_callback, bridge))
-        register_handler(bridge, JOIN_HANDLER, partial(run_join, bridge), policy=JOIN_POLICY)
+        register_handler(bridge, JOIN_HANDLER, partial(run_join, bridge), policy=WORKFLOW_POLICY)
+        register_handler(bridge, REVOKED_HANDLER, partial(run_revoked, bridge), policy=WORKFLOW_POLICY)
     for name in sorted(celery.tasks.keys() - registered):
         _register_task(bridge, celery.tasks[name])
         registered.add(name)

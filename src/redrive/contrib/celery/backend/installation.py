@@ -16,6 +16,7 @@ from redrive.process.argument_types import require_type
 lazy from redrive.contrib.celery.backend.bridge import CeleryBridge
 lazy from redrive.contrib.celery.backend.handlers import register_tasks
 lazy from redrive.contrib.celery.backend.results import LedgerBackend
+lazy from redrive.contrib.celery.backend.revocation import LedgerControl
 lazy from redrive.contrib.celery.backend.transport import LedgerTransport
 
 
@@ -73,7 +74,8 @@ def _redirect(bridge: CeleryBridge) -> None:
         return celery.amqp.Connection(transport=LedgerTransport, transport_options={"bridge": bridge})
 
     celery.connection_for_write = celery.connection_for_read = connect
-    celery.backend_cls = LedgerBackend
+    celery.backend_cls, celery.control_cls = LedgerBackend, LedgerControl
+    vars(celery).pop("control", None)
     if celery.set_as_current:  # otherwise, a shared task in another thread would use CELERY_BROKER_URL
         celery.set_default()
     # The application may already have sent a task or read a result.

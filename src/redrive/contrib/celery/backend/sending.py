@@ -11,7 +11,7 @@ from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import closing_attempt
-from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.bridge import FAILURE_CALLBACK, CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.queues import pool_of
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.contrib.celery.reports import TaskCall
@@ -60,7 +60,8 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | No
         refuse_in_threads(headers["task"], time_limit, soft_limit)
     eta, expires = (read_time(bridge, headers.get(name)) for name in ("eta", "expires"))
     # The ledger ends an expired job without running Celery's code, so the handler checks whenever that code matters.
-    is_observed = "chord" in payload["workflow"] or bool(signals.task_revoked.receivers)
+    workflow = payload["workflow"]
+    is_observed = "chord" in workflow or any(chord_members(workflow.get("chain"))) or signals.task_revoked.receivers
     now = datetime.fromtimestamp((bridge.app._clock or wall_us)() / 1e6, UTC)
     can_expire = expires is not None and not is_observed and _MIN_EXPIRY < expires - max(eta or now, now) < _MAX_EXPIRY
     attempt = closing_attempt()
@@ -75,6 +76,7 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | No
         pool=pool_of(bridge.celery, queue),
         timeout=None if time_limit == getattr(task, "time_limit", None) else time_limit or None,
         expires=expires if can_expire else None,
+        on_failure=FAILURE_CALLBACK if is_observed else None,  # makes the ledger report the job's cancellation
         # A workflow's next step carries a task's result, and its first step carries the arguments of all others.
         sensitive=(attempt is not None and attempt.is_sensitive) or any(map(bridge.is_sensitive, names)),
     )

@@ -87,6 +87,23 @@ BEGIN
 END
 $$;
 
+-- Queue a cancelled or discarded Celery task for the reaper. See lifecycle/celery_cancellations.py. This is
+-- SECURITY DEFINER so that a role which cancels needs no further privilege.
+CREATE OR REPLACE FUNCTION {schema}.queue_celery_cancellation() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+  UPDATE {schema}.job_options SET expiry_check_at = {schema}.clock_us()
+  WHERE TG_TABLE_SCHEMA = '{schema}'  -- any role can attach this function to a table of its own
+    AND seq = NEW.seq AND strpos(options, '"on_failure":"redrive.celery.on_failure"') > 0;
+  IF FOUND THEN
+    INSERT INTO {schema}.celery_state (id, kind, part, tenant, seq, status, value, updated_at)
+    SELECT delivery_id, 'cancelled', '', tenant, seq, content_type, convert_from(payload, 'UTF8'), first_queued_at
+    FROM {schema}.delivery WHERE seq = NEW.seq AND length(payload) > 0 ON CONFLICT DO NOTHING;
+  END IF;
+  RETURN NULL;
+END
+$$;
+
 -- Allow items to be added to a replay only while its plan is being created.
 CREATE OR REPLACE FUNCTION {schema}.redrive_is_frozen() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
