@@ -5,6 +5,7 @@ from celery import Celery, chord
 from celery.exceptions import ChordError
 from tests.support.celery_bridge_rig import bridge_rig
 from tests.support.celery_chords import define_tasks, in_seconds, kinds, recover, register_worker
+from tests.support.celery_workflows import build
 from tests.support.cli_rig import spawn
 from tests.support.copies import copy_of
 from tests.support.fleet_support import execute
@@ -73,7 +74,7 @@ def test_adoption_cancels_members_without_running_errbacks(url, request):
         assert execute(copy_url, "SELECT kind FROM {s}celery_state") == [("chord",)]
 
 
-def test_replay_warns_only_about_tasks_whose_errbacks_have_run(rig, tmp_path):
+def test_replay_warns_only_about_tasks_whose_errbacks_have_run(rig):
     echo, _, errback = define_tasks(rig)
     rig.failing = {"1", "2"}
     echo.apply_async([1], link_error=errback.s())
@@ -82,7 +83,14 @@ def test_replay_warns_only_about_tasks_whose_errbacks_have_run(rig, tmp_path):
     register_worker(rig)
 
     assert rig.app.preview_recovery(handler="echo", allow_in_doubt=True).replay.errbacks_run == 1
-    arguments = ("recover", "--handler", "echo", "--allow-in-doubt", "--dry-run")
-    process = spawn(*arguments, cwd=tmp_path, REDRIVE_LEDGER=rig.harness.url, REDRIVE_ENVIRONMENT="test")
-    assert "errbacks have already run for 1 task" in str(process.communicate(timeout=DEADLINE_S))
     assert recover(rig).errbacks_run == 1
+
+
+def test_recover_command_prints_the_warning(url, tmp_path):
+    celery, app = build(url, threads=True, acks_late=False)
+    with app:
+        app.init()
+        celery.signature("first", ["failure"]).on_error(celery.signature("errback")).delay()
+        app.run(burst=True)
+    process = spawn("recover", "--handler", "first", "--allow-in-doubt", "--dry-run", cwd=tmp_path, REDRIVE_LEDGER=url)
+    assert "errbacks have already run for 1 task" in str(process.communicate(timeout=DEADLINE_S))

@@ -32,10 +32,14 @@ from shop.tasks.celery_tasks import count, create
 
 with transaction.atomic():
     create.delay("rolled back")
+    create.AsyncResult("last").revoke()
     create.delay_on_commit("never committed")
     transaction.set_rollback(True)
 with transaction.atomic():
     create.delay_on_commit("on commit")
+    create.delay("revoked").revoke()
+    create.AsyncResult("unsent").revoke()
+    create.apply_async(["revoked before it is sent"], task_id="unsent")
     create.apply_async(["first"], task_id="same")
     create.apply_async(["second"], task_id="same")
     (create.s("chained") | count.s()).apply_async(task_id="last")

@@ -20,9 +20,7 @@ from tests.support.services.process_table import alive, children
 from tests.support.waiting import DEADLINE_S, until
 
 from redrive import UNIQUE, ConfigError, WorkerSettings
-from redrive.domain.identity import to_text
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.tables.celery_states import stored_id
 from redrive.runtime.internals import AppInternals
 
 pytestmark = pytest.mark.slow
@@ -177,8 +175,9 @@ def test_crash_time_limit_or_cancellation_harms_no_other_task(shop: Any) -> None
 
         cancelled = shop.wait.delay(has_descendant=True)
         until(lambda: pids("descendant"))
-        shop.app.cancel(to_text("dlv", stored_id(cancelled.id)), reason="not needed")
+        cancelled.revoke(terminate=True)
         until(lambda: not alive(pids("descendant")[0]))
+        until(lambda: cancelled.state == "REVOKED")
         Path("finish").touch()
         assert value(bystander) == pids("waiting")[0]
     assert len(pids("worker_init")) == 1
