@@ -23,6 +23,7 @@ FORMS = {
     f"{ENDPOINT}/example": {"event_type": "order.paid"},
     f"{ENDPOINT}/recover": {"period": "7d"},
     f"{DELIVERY}/resend": {},
+    f"{ENDPOINT}/dismiss": {},
     f"{DELIVERY}/erase": {},
     f"{ENDPOINT}/disable": {},
     f"{ENDPOINT}/resume": {},

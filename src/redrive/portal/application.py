@@ -41,7 +41,7 @@ from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
 from redrive.portal.embedding import Embedding, is_framed
 from redrive.portal.forms import without_secrets
-from redrive.portal.handover import Handover, delete_handover, hand_over, read_handover
+from redrive.portal.handover import PostedForm, delete_handover, hand_over, read_handover
 from redrive.process.argument_types import constructor_reports_wrong_types
 lazy from redrive.app import Redrive
 
@@ -228,7 +228,7 @@ class Portal:
         result = None if view.shows_secret else _submit(view, context)
         if isinstance(result, Response):
             return result
-        handover = Handover(without_secrets(context.form), result)
+        handover = PostedForm(without_secrets(context.form), result)
         return hand_over(page, handover, self._access.origin) or _show_handover(view, context, handover)
 
     def _serve_get(self, view: View, page: PageContext, context: CustomerContext) -> Response:
@@ -319,7 +319,7 @@ def _submit(view: View, context: CustomerContext) -> Response | FormError:
         return FormError(field, messages.explain(exc), exc.http_status, retry_after_s)
 
 
-def _show_handover(view: View, context: CustomerContext, handover: Handover) -> Response:
+def _show_handover(view: View, context: CustomerContext, handover: PostedForm) -> Response:
     """Render the page that a POST has asked for: a secret, or the rejected form with its error."""
     result = handover.error or (_submit(view, context) if view.shows_secret else view.page(context))
     if isinstance(result, Response):

@@ -18,14 +18,14 @@ _MAX_COOKIE_CHARS: Final = 3_800
 """Browsers drop a cookie of more than 4,096 bytes."""
 
 
-class Handover(NamedTuple):
+class PostedForm(NamedTuple):
     """A posted form without its secrets, and the reason for its rejection. Without a reason, it asks for the secret."""
 
     form: Mapping[str, str]
     error: FormError | None = None
 
 
-def hand_over(page: PageContext, handover: Handover, origin: str | None) -> Response | None:
+def hand_over(page: PageContext, handover: PostedForm, origin: str | None) -> Response | None:
     """Redirect to a GET of the posted URL. Return None if the form is too large for a cookie."""
     value = pack_cookie([_recipient(page), handover.form, handover.error])
     if len(value) > _MAX_COOKIE_CHARS:
@@ -35,11 +35,11 @@ def hand_over(page: PageContext, handover: Handover, origin: str | None) -> Resp
     return response
 
 
-def read_handover(page: PageContext) -> Handover | None:
+def read_handover(page: PageContext) -> PostedForm | None:
     """Return the state that was handed over to this URL and account, if any."""
     match unpack_cookie(page.request, _COOKIE):
         case [recipient, dict(form), None | [_, str(), int(), _] as error] if recipient == _recipient(page):
-            return Handover(form, None if error is None else FormError(*error))
+            return PostedForm(form, None if error is None else FormError(*error))
     return None
 
 

@@ -54,6 +54,8 @@ def mixed_jobs(number: int) -> list[JobSpec]:
 CASES: dict[str, tuple[str, Callable[[int], dict[str, Any]]]] = {
     "plain": ("enqueue", lambda n: {**JOB, "allow_unknown": True}),
     "options": ("enqueue", lambda n: {**JOB, **COMMON, **STORED, "at": PAST}),
+    "callback and expiry": ("enqueue", lambda n: {**JOB, "on_failure": "job", "expires": "1h"}),
+    "sensitive": ("enqueue", lambda n: {**JOB, "sensitive": True}),
     "lock": ("enqueue", lambda n: {**JOB, "lock": 1}),
     "sequence": ("enqueue", lambda n: {**JOB, **SEQUENCE}),
     "keep": ("enqueue", lambda n: {**JOB, "key": "keep", "if_pending": "keep"}),
@@ -66,6 +68,7 @@ CASES: dict[str, tuple[str, Callable[[int], dict[str, Any]]]] = {
     "ordered event": ("publish", lambda n: TARGETED),
     "delayed event": ("publish", lambda n: {**EVENT, "delay": 60, "version": 2}),
     "channels": ("publish", lambda n: {**EVENT, "channels": ["a", "b"]}),
+    "sensitive event": ("publish", lambda n: {**EVENT, "sensitive": True}),
     "timed event": ("publish", lambda n: {**TARGETED, "at": PAST}),
     "events": ("publish_many", lambda n: {"events": [Event(**TARGETED), Event(**EVENT, **SEQUENCE), Event(**EVENT)]}),
     "group": ("send", lambda n: {**MESSAGE, "queue": "fifo", "group": "a", "delay": 1}),
@@ -138,7 +141,7 @@ def test_each_call_in_a_transaction_takes_one_round_trip(
                 trips[name].append(wire.counters.round_trips - before)
             await caller.rollback()
 
-    with quiet_application(url, queues=QUEUES) as app:
+    with quiet_application(url, queues=QUEUES, secret_keys=["k" * 32]) as app:
         drive(connection_kind, run_cases(app, app.batch([JobSpec(**JOB, tenant="acme"), JobSpec(**JOB, **COMMON)])))
     assert {name: min(counts) for name, counts in trips.items()} == dict.fromkeys(CASES, 1)
     assert max(map(max, trips.values())) <= 2  # a driver prepares a statement once per connection

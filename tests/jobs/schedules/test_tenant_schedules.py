@@ -428,7 +428,7 @@ def test_resume_in_an_adopted_ledger_starts_no_inherited_run(shop: Shop, is_paus
         schedules.pause("digest", reason="unpaid")
     adoption = SimpleNamespace(actor="ada", reason="staging", write=shop.app.ledger.transact_sync)
     stop_schedules(adoption)
-    assert schedules.get("digest").paused_why == ("unpaid" if is_paused else "staging")
+    assert schedules.get("digest").paused_why == ("unpaid" if is_paused else "the ledger was adopted")
     schedules.resume("digest")
     shop.tick()
     assert shop.jobs() == []

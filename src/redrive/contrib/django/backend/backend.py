@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend import registration
-from redrive.contrib.django.backend.calls import DECLARED, TaskCall
+from redrive.contrib.django.backend.calls import DECLARED, StoredCall
 from redrive.contrib.django.backend.execution import QueueHandler
 from redrive.contrib.django.backend.results import TaskHistory, new_key, read_call, read_history, task_result
 from redrive.contrib.django.discovery import import_task_modules
@@ -73,7 +73,7 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Enqueue a task, in the current transaction if there is one."""
         self.validate_task(task)
-        call, run_at = TaskCall.of(task, args, kwargs), task.run_after
+        call, run_at = StoredCall.of(task, args, kwargs), task.run_after
         if run_at is not None and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
         key, (handler, pool) = new_key(task), registration.route_of(self._settings, task)
@@ -99,10 +99,10 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         except (NotFound, InvalidInput, UnknownHandler) as exc:
             raise TaskResultDoesNotExist(result_id) from exc
 
-    def _read_job(self, delivery_id: str) -> tuple[TaskHistory, TaskCall]:
+    def _read_job(self, delivery_id: str) -> tuple[TaskHistory, StoredCall]:
         """Read a job's history and call. Look in the current transaction too, in case it is uncommitted."""
 
-        def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, TaskCall]:
+        def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, StoredCall]:
             history = read_history(tx, delivery_id)
             if (handler := history.view.handler) in self._settings.queue_handlers:
                 return history, read_call(tx, delivery_id)

@@ -25,7 +25,7 @@ def plain(value: object) -> Any:
 
 
 @dataclass(frozen=True)
-class TaskCall:
+class StoredCall:
     """A job's payload. Only ``task`` is required, so that schedules and other producers can write one."""
 
     task: str

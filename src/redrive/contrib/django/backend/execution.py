@@ -14,7 +14,7 @@ from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signal
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import TaskCall, plain
+from redrive.contrib.django.backend.calls import StoredCall, plain
 from redrive.contrib.django.backend.results import (
     read_running_history,
     result_from_lease,
@@ -69,8 +69,8 @@ class QueueHandler:
         self._signal_success(result, value, deadline)
         return value
 
-    def _parse(self, payload: object) -> TaskCall:
-        return TaskCall.parse(payload)
+    def _parse(self, payload: object) -> StoredCall:
+        return StoredCall.parse(payload)
 
     async def _call_async(self, result: TaskResult) -> object:
         await sync_to_async(self._signal_start)(result)  # in the thread that runs the task's queries
@@ -146,8 +146,8 @@ class TaskHandler(QueueHandler):
         function: Callable[..., Any] = self.task.func
         return function
 
-    def _parse(self, payload: object) -> TaskCall:
-        return TaskCall.parse_for(self.task, payload)
+    def _parse(self, payload: object) -> StoredCall:
+        return StoredCall.parse_for(self.task, payload)
 
 
 def _call(result: TaskResult) -> Any:

@@ -18,7 +18,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.tasks import Task
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import TaskCall, plain
+from redrive.contrib.django.backend.calls import StoredCall, plain
 from redrive.contrib.django.backend.execution import QueueHandler, TaskHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.conf import check_keys
@@ -138,7 +138,7 @@ def scheduled_handler(task: Task, payload: Mapping[str, Any], options: Mapping[s
         hint = "declare it for a RedriveBackend, in a module that workers import"
         raise ConfigError(f"task {path} has no handler of its own, which a schedule needs", hint=hint)
     try:
-        TaskCall.check_for(task, {**payload, "due": ""})
+        StoredCall.check_for(task, {**payload, "due": ""})
     except PayloadInvalid as exc:
         raise ConfigError(f"the schedule cannot call task {path}: {exc}", param="payload") from None
     return handler
@@ -190,7 +190,7 @@ def _register_task(backend: BackendSettings, task: Task) -> None:
                 priority=priority_level(task.priority),
             )
             AppInternals(app).job_handlers[name].django_queues = queues
-            AppInternals(app).job_handlers[name].check_arguments = partial(TaskCall.check_for, task)
+            AppInternals(app).job_handlers[name].check_arguments = partial(StoredCall.check_for, task)
 
 
 def _register(name: str, handler: QueueHandler, **routing: Any) -> None:

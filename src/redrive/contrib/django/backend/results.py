@@ -13,7 +13,7 @@ from django.tasks.base import TaskError
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import TaskCall
+from redrive.contrib.django.backend.calls import StoredCall
 from redrive.domain.delivery import EXPIRED_UNSTARTED, Lease
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import enqueued_at_of
@@ -98,16 +98,16 @@ def read_running_history(tx: Tx, lease: Lease) -> TaskHistory:
     return read_history(tx, to_text("dlv", lease.delivery_id))
 
 
-def read_call(tx: Tx, delivery_id: str, task: Task | None = None) -> TaskCall:
+def read_call(tx: Tx, delivery_id: str, task: Task | None = None) -> StoredCall:
     """Read the call that a job stores. ``task`` is that of the job's handler, unless the handler is a queue's."""
     ((content_type, body),) = tx.rows(sql("payload"), (seq := timeline.resolve_seq(tx, delivery_id),))
     if is_encrypted(content_type):
         view = timeline.load_delivery(tx, seq)
         if not body:  # the arguments are erased
-            return TaskCall(view.scope or "" if task is None else task.module_path)
+            return StoredCall(view.scope or "" if task is None else task.module_path)
         body = AppInternals(app).cipher.decrypt("payload", view.tenant, bytes(body))
     payload = json.loads(bytes(body))
-    return TaskCall.parse(payload) if task is None else TaskCall.parse_for(task, payload)
+    return StoredCall.parse(payload) if task is None else StoredCall.parse_for(task, payload)
 
 
 def unavailable(reason: str) -> ResultUnavailable:
@@ -125,7 +125,7 @@ def new_key(task: Task) -> str:
 
 
 def task_result(
-    task: Task, call: TaskCall, delivery_id: str, history: TaskHistory | None = None, *, key: str = ""
+    task: Task, call: StoredCall, delivery_id: str, history: TaskHistory | None = None, *, key: str = ""
 ) -> TaskResult:
     """Build a job's result. Without ``history``, the job has just been enqueued with ``key``."""
     if history is None:
@@ -138,7 +138,7 @@ def task_result(
     return _build_result(task, call, delivery_id, _status(view), enqueued_at, starts=starts, history=history)
 
 
-def result_from_lease(task: Task, call: TaskCall, lease: Lease, worker_name: str | None) -> TaskResult | None:
+def result_from_lease(task: Task, call: StoredCall, lease: Lease, worker_name: str | None) -> TaskResult | None:
     """Build a starting job's result without a query, or return None if that requires the job's history."""
     if lease.fence != 1 or worker_name is None or not (enqueued_at := enqueued_at_of(lease.options)):
         return None
@@ -148,7 +148,7 @@ def result_from_lease(task: Task, call: TaskCall, lease: Lease, worker_name: str
 
 def _build_result(
     task: Task,
-    call: TaskCall,
+    call: StoredCall,
     delivery_id: str,
     status: TaskResultStatus,
     enqueued_at: int,
