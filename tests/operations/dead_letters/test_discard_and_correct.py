@@ -57,7 +57,11 @@ class HarnessApp(CorrectMixin):
 
     def __init__(self, harness: LedgerHarness) -> None:
         self.ledger, self._describe_queues = harness.ledger, dict
-        self._correction = Redrive(harness.url, environment="test")._correction
+        self._url = harness.url
+
+    def _correction(self, view, payload, policy):
+        with Redrive(self._url, environment="test") as app:
+            return app._correction(view, payload, policy)
 
 
 @pytest.mark.slow
