@@ -235,6 +235,9 @@ CREATE INDEX dead_letter_unacknowledged ON dead_letter USING btree (died_at)
 CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON dead_letter
   FOR EACH ROW WHEN (new.state = 'discarded'::text) EXECUTE FUNCTION signal_batches();
 
+CREATE TRIGGER dead_letter_celery AFTER UPDATE OF state ON dead_letter
+  FOR EACH ROW WHEN (new.state = 'discarded'::text) EXECUTE FUNCTION queue_celery_cancellation();
+
 CREATE TRIGGER dead_letter_erasure AFTER UPDATE OF state ON dead_letter
   FOR EACH ROW WHEN (new.state = 'discarded'::text) EXECUTE FUNCTION erase_sensitive();
 
@@ -380,6 +383,9 @@ CREATE TRIGGER delivery_state_batch_signal AFTER UPDATE OF disposition ON delive
 
 CREATE TRIGGER delivery_state_born BEFORE INSERT ON delivery_state
   FOR EACH ROW WHEN (new.disposition <> 0 OR new.attempt <> 0 OR new.fence <> 0 OR new.generation <> 0) EXECUTE FUNCTION refuse('a delivery is born waiting, with an untouched budget');
+
+CREATE TRIGGER delivery_state_celery AFTER UPDATE OF disposition ON delivery_state
+  FOR EACH ROW WHEN (new.disposition = 5) EXECUTE FUNCTION queue_celery_cancellation();
 
 CREATE TRIGGER delivery_state_erasure AFTER UPDATE OF disposition ON delivery_state
   FOR EACH ROW WHEN (new.is_sensitive = 1 AND (new.disposition = ANY (ARRAY[2, 3, 5]))) EXECUTE FUNCTION erase_sensitive();

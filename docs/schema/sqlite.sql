@@ -202,6 +202,9 @@ CREATE INDEX dead_letter_unacknowledged ON dead_letter (died_at) WHERE state = '
 CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON dead_letter WHEN NEW.state = 'discarded'
 BEGIN UPDATE batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq; END;
 
+CREATE TRIGGER dead_letter_celery BEFORE UPDATE OF state ON dead_letter WHEN NEW.state = 'discarded'
+BEGIN UPDATE job_options SET expiry_check_at = 0 WHERE seq = NEW.seq AND options ->> 'on_failure' = 'redrive.celery.on_failure'; END;
+
 CREATE TRIGGER dead_letter_erasure AFTER UPDATE OF state ON dead_letter
 WHEN NEW.state = 'discarded' AND (SELECT is_sensitive = 1 AND disposition > 1 FROM delivery_state WHERE seq = NEW.seq)
 BEGIN INSERT INTO pending_erasure (due_at, seq) SELECT now + 3600000000, NEW.seq FROM "ledger_time"; END;
@@ -349,7 +352,11 @@ CREATE INDEX delivery_state_webhook_aside ON delivery_state (share)
   WHERE route + 0 = 6719790070643480654 AND disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold <> 1;
 
 CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON delivery_state
-BEGIN UPDATE batch_member SET disposition = coalesce(disposition, OLD.disposition) WHERE seq = OLD.seq; END;
+BEGIN
+  UPDATE batch_member
+  SET disposition = coalesce(disposition, iif(OLD.disposition = 3 AND OLD.last_category = 'expired', 5, OLD.disposition))
+  WHERE seq = OLD.seq;
+END;
 
 CREATE TRIGGER delivery_state_batch_signal AFTER UPDATE OF disposition ON delivery_state
 WHEN (NEW.is_watched IS NOT NULL AND NEW.disposition > 1) OR OLD.disposition = 4
@@ -360,6 +367,9 @@ WHEN NEW.disposition <> 0 OR NEW.attempt <> 0 OR NEW.fence <> 0 OR NEW.generatio
 BEGIN
   SELECT RAISE(ABORT, 'redrive: a delivery is born waiting, with an untouched budget');
 END;
+
+CREATE TRIGGER delivery_state_celery BEFORE UPDATE OF disposition ON delivery_state WHEN NEW.disposition = 5
+BEGIN UPDATE job_options SET expiry_check_at = 0 WHERE seq = NEW.seq AND options ->> 'on_failure' = 'redrive.celery.on_failure'; END;
 
 CREATE TRIGGER delivery_state_erasure AFTER UPDATE OF disposition ON delivery_state
 WHEN NEW.is_sensitive = 1 AND NEW.disposition IN (2, 3, 5)
@@ -776,6 +786,13 @@ CREATE TABLE job_options (
 , expiry_check_at INTEGER) STRICT;
 
 CREATE INDEX job_options_expiry ON job_options (expiry_check_at) WHERE expiry_check_at IS NOT NULL;
+
+CREATE TRIGGER job_options_celery AFTER UPDATE OF expiry_check_at ON job_options WHEN NEW.expiry_check_at = 0
+BEGIN
+  INSERT OR IGNORE INTO celery_state (id, kind, part, tenant, seq, status, value, updated_at)
+  SELECT delivery_id, 'cancelled', '', tenant, seq, content_type, CAST(payload AS TEXT), first_queued_at
+  FROM delivery WHERE seq = NEW.seq AND length(payload) > 0;
+END;
 
 CREATE TABLE job_progress (
   seq      INTEGER NOT NULL PRIMARY KEY,
