@@ -100,7 +100,7 @@ def test_killed_worker_ends_a_chord_once(database, ending, failpoint):
         finally:
             process.kill()
         assert process.returncode == -9, errors
-        for offset_s in (600, 1200):  # noqa: B007 - the clock reads it
+        for offset_s in (600, 1200, 1800):  # noqa: B007 - the clock reads it
             app.run(burst=True)
 
         expected = ("SUCCESS", 1, 1, 0) if ending == "success" else ("FAILURE", 1, 0, 1)
