@@ -171,7 +171,7 @@ def test_crash_time_limit_or_cancellation_harms_no_other_task(shop: Any) -> None
         assert isinstance(value(shop.celery.send_task("hard")), TimeLimitExceeded)
         assert isinstance(value(shop.wait.apply_async(time_limit=0.1)), TimeLimitExceeded)
         assert isinstance(value(shop.crash.delay()), WorkerLostError)
-        assert "exited with status 7" in Path("log").read_text()
+        until(lambda: "exited with status 7" in Path("log").read_text())  # logged after the commit
 
         cancelled = shop.wait.delay(has_descendant=True)
         until(lambda: pids("descendant"))
