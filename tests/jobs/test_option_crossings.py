@@ -119,6 +119,8 @@ def test_rekey_during_an_attempt_does_not_fail_its_checkpoint(rig, open_app):
     assert job.state == "delivered"
 
 
+@pytest.mark.critical
+@pytest.mark.parametrize("rig", ["sqlite", "postgres"], indirect=True)
 def test_producer_without_the_handler_frees_an_expired_jobs_lock_and_merges_nothing_into_it(rig, open_app):
     worker, producer = open_app(), open_app()
     worker.handler("ping", expires="20s")(echo)
