@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long, mutants, wheel-git, sqlite-newest, rabbitmq4, postgres13, postgres-newest, coverage]
+        stage: [long, mutants, wheel-git, celery, sqlite-newest, rabbitmq4, postgres13, postgres-newest, coverage]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container: # the same as in ci.yml
