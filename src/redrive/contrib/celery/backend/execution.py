@@ -44,6 +44,7 @@ _FAILED: Final = Outcome(OutcomeKind.PERMANENT, Category.HANDLER_ERROR)
 _RETRIED: Final = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED)
 _attempts: Final[WeakKeyDictionary[Context, TaskAttempt]] = WeakKeyDictionary()
 _log = logging.getLogger("redrive.celery")
+_strategy_log = logging.getLogger("celery.worker.strategy")
 
 
 class _TraceInfo(trace.TraceInfo):  # type: ignore[misc]
@@ -68,6 +69,9 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
     request = _build_request(bridge, task, payload, lease.attempt - 1 > payload.get("after_attempt", 0))
     is_replay = lease.generation > 0 or options_of(lease.options).expires == Expiry()
     with _running(bridge, context, payload, lease.seq) as attempt:
+        fields = {"id": task_id, "name": task.name, "args": request.argsrepr, "kwargs": request.kwargsrepr}
+        fields["eta"] = request.eta
+        _strategy_log.info(trace.LOG_RECEIVED, fields, extra={"data": fields})
         signals.task_received.send(sender=bridge.celery, request=request)
         if not is_replay and request.expires and request.expires < datetime.now(UTC):
             attempt.has_body_ended = True
@@ -98,6 +102,7 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
 def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) -> Outcome:
     """Call the tracer, and then the request's callbacks, as Celery's pool does."""
     options = {"app": bridge.celery, "hostname": HOSTNAME, "Info": _TraceInfo}
+    successful_requests.discard(request.id)  # or the tracer could skip a task whose outcome was never committed
     try:
         # The guard against result.get() applies to the whole process, so threads cannot have it.
         with (
@@ -115,7 +120,6 @@ def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) 
         request.on_success((1, value, 0.0) if info else (0, text, runtime))
     except Exception:
         _log.exception("the Request class of task %s raised", task.name)
-    successful_requests.discard(request.id)  # or the tracer could skip a task whose outcome was never committed
     if info is None:
         return DELIVERED
     attempt.error = attempt.error or info.retval
