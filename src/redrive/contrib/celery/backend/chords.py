@@ -9,7 +9,7 @@ from typing import Any, Final
 from celery import states
 from celery._state import _task_stack
 from celery.app.task import Context as RequestContext
-from celery.backends.base import BaseBackend, _create_chord_error_with_cause
+from celery.backends.base import KeyValueStoreBackend, _create_chord_error_with_cause
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult, result_from_tuple
 from celery.utils.functional import _regen
@@ -33,7 +33,7 @@ lazy from redrive.worker.context import Context
 JOIN_HANDLER: Final = "redrive.celery.chord"
 
 
-class ChordBackend(BaseBackend):  # type: ignore[misc]
+class ChordBackend(KeyValueStoreBackend):  # type: ignore[misc]
     """The methods of the result backend that count a chord's members."""
 
     bridge: CeleryBridge

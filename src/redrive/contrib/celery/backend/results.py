@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from celery import states
+from celery.backends.base import Backend
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.result import result_from_tuple
 from kombu.exceptions import EncodeError
@@ -34,6 +35,8 @@ def death_error(delivery_id: str, category: str | None) -> Exception:
 
 class LedgerBackend(ChordBackend):
     """Stores results and states in the ledger."""
+
+    task_result_exists = Backend.task_result_exists
 
     def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
         super().__init__(app, **{**options, "serializer": "json", "accept": ["json"], "url": "redrive://"})
@@ -104,10 +107,14 @@ class LedgerBackend(ChordBackend):
 
     def wait_for(self, task_id: str, timeout: float | None = None, interval: float = 0.5, **options: Any) -> Any:
         """Poll until the task is ready. Raises :class:`ResultUnavailable` for a success whose result is unreadable."""
-        meta = super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options)
-        if meta["status"] == states.SUCCESS and isinstance(meta["result"], ResultUnavailable):
-            raise meta["result"]
-        return meta
+        return _readable(super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options))
+
+    def mget(self, keys: list[bytes]) -> list[dict[str, Any]]:
+        """Return several tasks' states, already decoded. Celery polls this in ``join_native`` and ``iter_native``."""
+        return [self._get_task_meta_for(self._strip_prefix(key)) for key in keys]
+
+    def _filter_ready(self, metas: Any, ready_states: Any = states.READY_STATES) -> list[tuple[int, Any]]:
+        return [(index, _readable(meta)) for index, meta in metas if meta["status"] in ready_states]
 
     def _forget(self, task_id: str) -> None:
         if self.bridge.eager_states.pop((str(task_id), "task"), None) is None and not self.app.conf.task_always_eager:
@@ -132,6 +139,12 @@ class LedgerBackend(ChordBackend):
         self.bridge.eager_states.pop((group_id, "group"), None)
         if not self.app.conf.task_always_eager:
             self.bridge.write(("delete_states", group_id, "group"))
+
+
+def _readable(meta: dict[str, Any]) -> dict[str, Any]:
+    if meta["status"] == states.SUCCESS and isinstance(meta["result"], ResultUnavailable):
+        raise meta["result"]
+    return meta
 
 
 def _is_outdated(row: CeleryState, job: CeleryJob | None) -> bool:
