@@ -42,3 +42,28 @@ def test_native_join_gives_results_as_they_become_ready(rig):
     invert.apply_async([2], task_id=late.id)
     rig.work()
     assert result.join_native(timeout=0, propagate=False)[:2] == [0.5, 0.25]
+
+
+@pytest.mark.parametrize(("configured", "error"), [("redis://", ZeroDivisionError), ("django-db", ResultTimeout)])
+def test_group_reports_a_failed_member_as_early_as_with_the_configured_backend(rig, configured, error):
+    rig.celery.conf.result_backend = configured
+
+    @rig.task
+    def invert(number):
+        return 1 / number
+
+    result = rig.celery.ResultSet([invert.AsyncResult("unfinished"), invert.delay(0)])
+    rig.work()
+
+    with pytest.raises(error):
+        result.get(timeout=0)
+
+
+def test_poll_of_a_large_group_reads_only_some_unfinished_members(rig):
+    backend = rig.celery.backend
+    for number in range(60):
+        backend.mark_as_done(f"done-{number}", number)
+    finished = [rig.celery.AsyncResult(f"done-{number}") for number in range(60)]
+
+    assert rig.celery.ResultSet(finished).get(timeout=0) == list(range(60))
+    assert len(list(backend.mget([backend.get_key_for_task(f"waiting-{number}") for number in range(60)]))) == 50

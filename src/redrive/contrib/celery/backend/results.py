@@ -1,5 +1,6 @@
 """Celery's result backend. A task's state follows from its job, unless a row of ``celery_state`` says more."""
 
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -22,6 +23,8 @@ from redrive.errors import JobFailed, ResultUnavailable
 from redrive.ledger.tables.celery_states import CeleryJob, CeleryState, find_state, find_task
 
 _MAX_POLL_S: Final = 0.1
+_MAX_UNFINISHED_PER_POLL: Final = 50
+_NATIVE_JOIN_BACKENDS: Final = ("redis", "sentinel", "rpc", "cache", "gs")
 _LOST: Final = (Category.WORKER_LOST, Category.SHUTDOWN, Category.HANDLER_ERROR)
 
 
@@ -41,6 +44,8 @@ class LedgerBackend(ChordBackend):
     def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
         super().__init__(app, **{**options, "serializer": "json", "accept": ["json"], "url": "redrive://"})
         self.bridge: CeleryBridge = app.redrive_bridge
+        # With these, a group's get() raises as soon as any member fails. With the others, it waits for each in turn.
+        self.supports_native_join = str(app.conf.result_backend).startswith(_NATIVE_JOIN_BACKENDS)
 
     def mark_as_done(self, *args: Any, **kwargs: Any) -> None:
         """Store a success. The tracer calls this after the task's body, so it commits with the outcome."""
@@ -109,9 +114,13 @@ class LedgerBackend(ChordBackend):
         """Poll until the task is ready. Raises :class:`ResultUnavailable` for a success whose result is unreadable."""
         return _readable(super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options))
 
-    def mget(self, keys: list[bytes]) -> list[dict[str, Any]]:
-        """Return several tasks' states, already decoded. Celery polls this in ``join_native`` and ``iter_native``."""
-        return [self._get_task_meta_for(self._strip_prefix(key)) for key in keys]
+    def mget(self, keys: list[bytes]) -> Iterator[dict[str, Any]]:
+        """Yield the decoded states of a group's members. Each costs a statement, so a large group's poll ends early."""
+        unfinished = 0
+        for key in keys:
+            yield (meta := self._get_task_meta_for(self._strip_prefix(key)))
+            if (unfinished := unfinished + (meta["status"] not in states.READY_STATES)) == _MAX_UNFINISHED_PER_POLL:
+                return
 
     def _filter_ready(self, metas: Any, ready_states: Any = states.READY_STATES) -> list[tuple[int, Any]]:
         return [(index, _readable(meta)) for index, meta in metas if meta["status"] in ready_states]
