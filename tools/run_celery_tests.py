@@ -11,6 +11,7 @@ import sys
 import tarfile
 import tomllib
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import version
 from pathlib import Path
 
@@ -22,6 +23,8 @@ from tests.support.services.brokers import RedisServer
 from tests.support.services.postgres import PostgresServer
 
 MIN_PASSED = 290
+PARTS = {"processes": 4, "threads": 1}
+"""The pytest processes for each pool. All run at once, because the tests mostly wait."""
 TEST_FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
 KNOWN_DIFFERENCES = ROOT / "tests/support/celery_suite/known_differences.toml"
 
@@ -39,14 +42,15 @@ def download_tests() -> Path:
     return folder / name
 
 
-def run_tests(folder: Path, pool: str, reports: Path, arguments: list[str]) -> dict[str, str]:
-    """Run the tests of one pool on private servers. Return `passed`, `skipped` or `failed` for each test."""
-    report = reports.resolve() / f"celery-{pool}.json"
+def run_tests(folder: Path, pool: str, part: int, reports: Path, arguments: list[str]) -> dict[str, str]:
+    """Run one part of a pool's tests on private servers. Return `passed`, `skipped` or `failed` for each test."""
+    report = reports.resolve() / f"celery-{pool}-{part}.json"
     with PostgresServer.start(durable=False) as postgres, RedisServer() as redis:
         environment = clean_environ() | {
             "PYTHONPATH": str(ROOT),
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
             "TEST_CELERY_POOL": pool,
+            "TEST_CELERY_PART": f"{part}/{PARTS[pool]}",
             "TEST_CELERY_LEDGER": postgres.url(postgres.create_database()),
             "TEST_CELERY_RESULTS": str(report),
             # Celery's tests read these.
@@ -54,11 +58,21 @@ def run_tests(folder: Path, pool: str, reports: Path, arguments: list[str]) -> d
             "REDIS_HOST": "127.0.0.1",
             "REDIS_PORT": str(redis.port),
         }
-        options = ["-q", "--tb=short", "--runxfail", "--noconftest", "-p", "tests.support.celery_suite.plugin"]
+        options = [
+            "-q",
+            "--tb=short",
+            "-p",
+            "no:cacheprovider",
+            "--runxfail",
+            "--noconftest",
+            "-p",
+            "tests.support.celery_suite.plugin",
+        ]
         command = [sys.executable, "-m", "pytest", *options, *TEST_FILES, *arguments]
-        status = subprocess.run(command, cwd=folder, env=environment).returncode
+        with report.with_suffix(".log").open("w") as log:
+            status = subprocess.run(command, cwd=folder, env=environment, stdout=log, stderr=log).returncode
     if status not in (0, 1, 5):  # 1: a test failed; 5: no test is selected
-        sys.exit(f"celery: pytest exited with status {status}")
+        sys.exit(f"celery: pytest exited with status {status}; see {log.name}")
     results: dict[str, str] = json.loads(report.read_text())
     return results
 
@@ -80,17 +94,19 @@ def find_problems(results: dict[str, str], known: dict[str, str], *, is_complete
 def main() -> int:
     """Run the tests, and print the reason for each that does not pass. Return 1 if there is a problem."""
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--reports", type=Path, default=ROOT / "build/celery", help="folder for each test's result")
+    parser.add_argument("--reports", type=Path, default=ROOT / "build/celery", help="folder for results and logs")
     options, arguments = parser.parse_known_args()
     folder, known = download_tests(), tomllib.loads(KNOWN_DIFFERENCES.read_text())
     results = {}
-    for pool in ("processes", "threads"):
-        results |= run_tests(folder, pool, options.reports, arguments)
+    parts = [(pool, part) for pool, count in PARTS.items() for part in range(count)]
+    with ThreadPoolExecutor(len(parts)) as executor:
+        for run in [executor.submit(run_tests, folder, *part, options.reports, arguments) for part in parts]:
+            results |= run.result()
     for test, result in results.items():
         if (name := test.rpartition("::")[2]) in known:
             print(f"{result}: {name}: {known[name]}")
     counts = ", ".join(f"{count} {result}" for result, count in Counter(results.values()).most_common())
-    print(f"celery: {len(results)} tests: {counts}")
+    print(f"celery: {len(results)} tests: {counts}. The logs are in {options.reports}")
     problems = find_problems(results, known, is_complete=not arguments)
     for problem in problems:
         print(f"celery: {problem}", file=sys.stderr)

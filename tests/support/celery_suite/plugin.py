@@ -19,18 +19,25 @@ from tests.support.waiting import until
 
 from redrive.domain.delivery import Disposition
 
-TIMEOUT_S = int(os.environ.get("TEST_CELERY_TIMEOUT_S", "120"))
+TIMEOUT_S = 240
 """Seconds for one test, because many of them wait for a result without a timeout."""
 _OBSERVES_WORKER = re.compile(r"task_received|_SignalRecorder|successful_requests|caplog")
-_UNFINISHED_JOBS = f"SELECT seq FROM {{schema}}.delivery_state WHERE disposition <= {Disposition.LEASED:d}"
+_ACTIVE_JOBS = f"""
+SELECT seq FROM {{schema}}.delivery_state
+WHERE disposition = {Disposition.LEASED:d}
+   OR (disposition = {Disposition.WAITING:d} AND available_at <= extract(epoch FROM now()) * 1e6)
+"""
 _results = {}
 
 
-def pytest_collection_modifyitems(config, items):
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items):
     """Keep this run's tests. Those that observe the worker's signals, memory or log need it to use threads."""
-    others = [item for item in items if bool(_OBSERVES_WORKER.search(inspect.getsource(item.function))) != USES_THREADS]
-    config.hook.pytest_deselected(items=others)
-    items[:] = [item for item in items if item not in others]
+    part, parts = map(int, os.environ["TEST_CELERY_PART"].split("/"))
+    in_pool = [
+        item for item in items if bool(_OBSERVES_WORKER.search(inspect.getsource(item.function))) == USES_THREADS
+    ]
+    items[:] = in_pool[part::parts]
 
 
 def pytest_runtest_logreport(report):
@@ -55,12 +62,12 @@ def pytest_runtest_call():
 
 
 class LedgerManager(Manager):
-    """Celery's test helper, which waits for every job to end where it would purge the broker's queue."""
+    """Celery's test helper, which waits for the jobs that are due where it would purge the broker's queue."""
 
     def wait_until_idle(self):
         until(
-            lambda: not worker_app.ledger.read_sync(lambda tx: tx.rows(_UNFINISHED_JOBS)),
-            description="every job has ended",
+            lambda: not worker_app.ledger.read_sync(lambda tx: tx.rows(_ACTIVE_JOBS)),
+            description="no job is running or due",
             every_s=0.05,
         )
 
