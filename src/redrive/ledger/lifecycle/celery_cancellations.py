@@ -24,10 +24,11 @@ _log = logging.getLogger("redrive.ledger")
 
 def revoke_task(tx: Tx, now: int, task_id: str, terminate: bool, is_unsent: bool) -> None:
     """Cancel a task's job, unless it is running without ``terminate``. A ``revoked`` row stops its later runs."""
-    job, _ = find_task(tx, task_id)
+    job, row = find_task(tx, task_id)
+    runs_on_old_broker = is_unsent and row is not None and row.status not in ("PENDING", "RETRY")  # it keeps its state
     for state in lock_deliveries(tx, [job.seq] if job else []):
         assert job is not None
-        if terminate or state.disposition == Disposition.WAITING:
+        if (terminate or state.disposition == Disposition.WAITING) and not runs_on_old_broker:
             cancel(tx, now, [state], "celery", "revoked")
         if is_unsent or state.disposition in (Disposition.LEASED, Disposition.NO_OP):  # it may retry or be replaced
             run = "" if is_unsent else f"{state.seq}/{state.generation}"

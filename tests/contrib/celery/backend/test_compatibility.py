@@ -1,9 +1,13 @@
 """Behaviour on which Celery's own integration tests rely. CI does not run those."""
 
+import itertools
 import logging
 
 import pytest
+from celery import chord, group
+from celery.exceptions import ChordError
 from celery.exceptions import TimeoutError as ResultTimeout
+from tests.support.celery_chords import define_tasks
 
 pytestmark = pytest.mark.slow
 
@@ -67,3 +71,54 @@ def test_poll_of_a_large_group_reads_only_some_unfinished_members(rig):
 
     assert rig.celery.ResultSet(finished).get(timeout=0) == list(range(60))
     assert len(list(backend.mget([backend.get_key_for_task(f"waiting-{number}") for number in range(60)]))) == 50
+
+
+def test_failed_chord_raises_the_members_own_exception(rig):
+    echo, body, _ = define_tasks(rig)
+    rig.failing = {"2"}
+    result = chord([echo.s(1), echo.s(2)], body.s())()
+
+    with pytest.raises(ValueError, match="2"):  # the failure comes between two polls
+        result.backend.wait_for(result.id, on_interval=_first_then(rig.work, result._maybe_reraise_parent_error))
+
+
+def _first_then(first, later):
+    calls = itertools.chain([first], itertools.repeat(later))
+    return lambda: next(calls)()
+
+
+def test_failure_reaches_a_group_at_the_end_of_a_chain(rig):
+    echo, body, _ = define_tasks(rig)
+    rig.failing = {"1"}
+    result = (echo.s(1) | group(body.s(), body.s()))()
+    rig.work()
+
+    with pytest.raises(ValueError, match="1"):
+        result.get(timeout=0)
+
+
+def test_failure_in_a_nested_chord_calls_the_errback_once(rig):
+    echo, body, errback = define_tasks(rig)
+    rig.failing = {"2"}
+    workflow = chord([echo.s(0), chord([echo.s(1), echo.s(2)], body.s())], body.s())
+    with pytest.warns(PendingDeprecationWarning):
+        workflow.link_error(errback.s())
+    result = workflow.delay()
+    rig.work()
+
+    assert (result.state, rig.calls) == ("FAILURE", [ChordError])
+
+
+def test_unknown_option_may_be_any_object(rig):
+    echo, _, _ = define_tasks(rig)
+    result = echo.apply_async([1], unknown=object())
+    rig.work()
+
+    assert result.get(timeout=0) == 1
+
+
+def test_revoke_keeps_the_state_of_a_task_on_the_old_broker(rig):
+    rig.celery.backend.store_result("running", None, "STARTED")
+    rig.celery.control.revoke(["running", "unsent"])
+
+    assert [rig.celery.AsyncResult(name).state for name in ("running", "unsent")] == ["STARTED", "REVOKED"]

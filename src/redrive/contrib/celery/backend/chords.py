@@ -12,7 +12,7 @@ from celery.app.task import Context as RequestContext
 from celery.backends.base import KeyValueStoreBackend, _create_chord_error_with_cause
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult, result_from_tuple
-from celery.utils.functional import _regen
+from celery.utils.functional import _regen, maybe_list
 from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import TaskAttempt, closing_attempt, current_tenant
@@ -53,11 +53,11 @@ class ChordBackend(KeyValueStoreBackend):  # type: ignore[misc]
         """Make a chord wait for one more member."""
         self.set_chord_size(chord_id, None)
 
-    def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
+    def on_chord_part_return(self, request: Any, state: str, result: Any, errbacks: Any = (), **_: Any) -> None:
         """Count a member, with the outcome of the running attempt."""
         if not (request.id and request.group) or getattr(request, "is_eager", False):
             return
-        value = self.encode([request.group_index, self.encode_result(result, state)])
+        value = self.encode([request.group_index, self.encode_result(result, state), *errbacks])
         status = state if state in states.PROPAGATE_STATES else states.SUCCESS
         row = self.bridge.new_state(request.id, "part", value, status, part=str(request.id))
         payload = {
@@ -81,13 +81,19 @@ class ChordBackend(KeyValueStoreBackend):  # type: ignore[misc]
 
     def _fail_chain(self, chain: Any, exc: Exception, traceback: Any = None, **options: Any) -> None:
         super()._fail_chain(chain, exc, traceback, **options)
+        for step in chain or ():
+            if step.get("subtask_type") == "group":  # Celery leaves its tasks pending, so get() would wait forever
+                self._fail_chain(step["kwargs"]["tasks"], exc, traceback, **options)
         self.fail_members(chain, exc, options.get("state", states.FAILURE))
 
-    def fail_members(self, signatures: Any, exc: Exception, state: str) -> None:
-        """Count the members that will never be sent. Celery omits those in groups, and those already revoked."""
+    def fail_members(self, signatures: Any, exc: Exception, state: str, errbacks: Any = ()) -> None:
+        """Count the members that will never be sent. Celery omits those in groups, and those already revoked.
+
+        ``errbacks`` have already run for this failure, so the members' chords do not call them again.
+        """
         for options in chord_members(signatures):
             member = RequestContext(options, id=options.get("task_id"), group=options.get("group_id"))
-            self.on_chord_part_return(member, state, exc)
+            self.on_chord_part_return(member, state, exc, errbacks)
 
 
 def _join_job(bridge: CeleryBridge, tenant: str, payload: dict[str, Any]) -> tuple[str, str]:
@@ -119,7 +125,8 @@ def run_join(bridge: CeleryBridge, context: Context, payload: dict[str, Any]) ->
 
 def _send_body(bridge: CeleryBridge, attempt: TaskAttempt, payload: dict[str, Any], rows: list[CeleryState]) -> None:
     backend, body = bridge.celery.backend, bridge.celery.signature(payload["body"])
-    parts = sorted(_decode_parts(bridge, rows), key=lambda part: part[0])
+    called: list[Any] = []
+    parts = sorted(_decode_parts(bridge, rows, called), key=lambda part: part[0])
     failed = next(((row, value) for _, row, value in parts if row.status != states.SUCCESS), None)
     try:
         if failed is not None:
@@ -134,18 +141,28 @@ def _send_body(bridge: CeleryBridge, attempt: TaskAttempt, payload: dict[str, An
     except Exception as exc:
         attempt.writes.clear()
         error = exc if isinstance(exc, ChordError) else ChordError(f"Callback error: {exc!r}")
+        # Celery links an errback to a nested chord too, and calls it once, because its outer chord never ends.
+        errbacks = maybe_list(body.options.get("link_error")) or []
+        if called and errbacks:
+            body.set(link_error=[errback for errback in errbacks if errback not in called])
         backend.chord_error_from_stack(body, error)
         is_final = failed is None or any(row.status == states.REVOKED for _, row, _ in parts)
-        backend.fail_members([body], error, states.REVOKED if is_final else states.FAILURE)  # in an outer chord
+        backend.fail_members([body], error, states.REVOKED if is_final else states.FAILURE, errbacks)  # in an outer one
     join = failed and _join_job(bridge, attempt.tenant, payload)
     attempt.writes.append(("end_join", attempt.task_id, attempt.tenant, join))
 
 
-def _decode_parts(bridge: CeleryBridge, rows: list[CeleryState]) -> Iterator[tuple[float, CeleryState, Any]]:
-    """Yield each member's position, row and result. Without the key of a result, the job is retried."""
+def _decode_parts(
+    bridge: CeleryBridge, rows: list[CeleryState], called: list[Any]
+) -> Iterator[tuple[float, CeleryState, Any]]:
+    """Yield each member's position, row and result, and add the errbacks that it has run to ``called``.
+
+    Without the key of a result, the job is retried.
+    """
     for row in rows:
         if row.kind == "part" and row.value is not None:
-            index, value = kombu_json.loads(bridge.app._cipher.decrypt_json("result", row.tenant, row.value))
+            index, value, *errbacks = kombu_json.loads(bridge.app._cipher.decrypt_json("result", row.tenant, row.value))
+            called += errbacks
             yield math.inf if index is None else index, row, value
 
 

@@ -112,7 +112,10 @@ class LedgerBackend(ChordBackend):
 
     def wait_for(self, task_id: str, timeout: float | None = None, interval: float = 0.5, **options: Any) -> Any:
         """Poll until the task is ready. Raises :class:`ResultUnavailable` for a success whose result is unreadable."""
-        return _readable(super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options))
+        meta = super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options)
+        if meta["status"] == states.FAILURE and options.get("on_interval"):
+            options["on_interval"]()  # raises an earlier step's own exception, however the polls were timed
+        return _readable(meta)
 
     def mget(self, keys: list[bytes]) -> Iterator[dict[str, Any]]:
         """Yield the decoded states of a group's members. Each costs a statement, so a large group's poll ends early."""

@@ -1,6 +1,7 @@
 """Celery's remote control, of which ``revoke`` and ``ping`` are supported, and Celery's code for a revoked task."""
 
 import json
+from dataclasses import replace
 from typing import Any, Final
 
 from celery import states
@@ -91,6 +92,7 @@ def _revoke(bridge: CeleryBridge, task_ids: list[str], terminate: bool) -> None:
         is_unsent = False
         if job is None:
             spec = JobSpec(REVOKED_HANDLER, {}, key=task_id, tenant=current_tenant(), policy=WORKFLOW_POLICY)
+            spec = replace(spec, delay=60)  # or a worker could finish it before it is cancelled
             (result,) = bridge.app._submit(build_enqueue_request(bridge, task_id, spec), None)
             is_unsent = result.decided is not AcceptResult.CONFLICT
         bridge.write(("revoke_task", task_id, terminate, is_unsent), joins_caller=True)

@@ -2,7 +2,9 @@
 
 import json
 import time
-from typing import Any
+from datetime import date
+from typing import Any, Final
+from uuid import UUID
 
 from kombu import compression
 from kombu.transport import virtual
@@ -13,6 +15,8 @@ from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.sending import send_task
 from redrive.domain.celery_message import JSON
 from redrive.errors import ConfigError
+
+_PROPERTY: Final = str | int | float | list | dict | date | UUID | None
 
 
 class LedgerChannel(virtual.Channel):  # type: ignore[misc]
@@ -34,12 +38,14 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
             body = compression.decompress(body, method)
         args, kwargs, workflow = json.loads(body)
         delivery_info = {"exchange": exchange, "routing_key": routing_key}
+        # Unknown options of apply_async arrive here. RabbitMQ drops them, so they can be any object.
+        properties = {name: value for name, value in message["properties"].items() if isinstance(value, _PROPERTY)}
         payload = {
             "args": args,
             "kwargs": kwargs,
             "workflow": {name: value for name, value in (workflow or {}).items() if value},
             "headers": headers,
-            "properties": {**message["properties"], "delivery_info": delivery_info},
+            "properties": {**properties, "delivery_info": delivery_info},
             "sent_at": time.time_ns() // 1000,  # tells a reused task ID from a write that the ledger has retried
         }
         attempt = RUNNING_ATTEMPT.get()
