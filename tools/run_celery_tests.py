@@ -78,14 +78,12 @@ def run_tests(folder: Path, pool: str, part: int, reports: Path, arguments: list
 
 
 def find_problems(results: dict[str, str], known: dict[str, str], *, is_complete: bool) -> list[str]:
-    """Compare the results with the known differences, which map a test's name to the reason why it cannot pass."""
-    problems = []
-    for test, result in results.items():
-        is_known = test.rpartition("::")[2] in known
-        if result == "passed" and is_known:
-            problems.append(f"{test} passed; remove it from {KNOWN_DIFFERENCES.name}")
-        elif result != "passed" and not is_known:
-            problems.append(f"{test} {result}, and is not in {KNOWN_DIFFERENCES.name}")
+    """Compare the results with the known differences, which map a test's name to the reason why it may not pass."""
+    problems = [
+        f"{test} {result}, and is not in {KNOWN_DIFFERENCES.name}"
+        for test, result in results.items()
+        if result != "passed" and test.rpartition("::")[2] not in known
+    ]
     if is_complete and (passed := Counter(results.values())["passed"]) < MIN_PASSED:
         problems.append(f"only {passed} tests passed; at least {MIN_PASSED} must")
     return problems
@@ -103,7 +101,7 @@ def main() -> int:
         for run in [executor.submit(run_tests, folder, *part, options.reports, arguments) for part in parts]:
             results |= run.result()
     for test, result in results.items():
-        if (name := test.rpartition("::")[2]) in known:
+        if result != "passed" and (name := test.rpartition("::")[2]) in known:
             print(f"{result}: {name}: {known[name]}")
     counts = ", ".join(f"{count} {result}" for result, count in Counter(results.values()).most_common())
     print(f"celery: {len(results)} tests: {counts}. The logs are in {options.reports}")

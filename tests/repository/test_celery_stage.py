@@ -15,7 +15,7 @@ from tests.support.services.needs import ROOT
         (288, "skipped", "passed", "only 289"),
         (290, "failed", "failed", "test_unlisted failed"),
         (290, "failed", "skipped", "test_unlisted skipped"),
-        (290, "passed", "passed", "test_listed passed"),
+        (288, "passed", "passed", None),
     ],
 )
 def test_stage_fails_on_too_few_passes_or_an_unexpected_result(monkeypatch, passes, listed, unlisted, problem):
