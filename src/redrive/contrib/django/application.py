@@ -16,7 +16,7 @@ from django.db import connections
 from redrive.access.transactions import watch_transactions
 from redrive.app import Redrive
 from redrive.config.database_urls import sqlite_url
-from redrive.contrib.django.conf import Config, check_keys, read_config
+from redrive.contrib.django.conf import Config, check_keys, read_config, refuse_partial_settings
 from redrive.contrib.django.databases import (
     is_in_atomic_block,
     is_testing,
@@ -68,6 +68,7 @@ class DjangoRedrive(Redrive):
         self._shared_url: str | None = None
         """The URL of the ledger in Django's database, or None if a temporary SQLite ledger is used instead."""
         super().__init__("", environment=config.environment, **config.options)
+        self._home_module = __name__  # not the module that happens to use the application first
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
         self.failure_reports = FailureReports(self, f"{MANAGE_COMMAND} failures")
@@ -247,5 +248,42 @@ class DjangoRedrive(Redrive):
         self._handlers.pop(name, None)
 
 
-app: Final = DjangoRedrive(read_config())
+class _UnconfiguredRedrive(DjangoRedrive):
+    """The application until its first use, which ``django.setup()`` makes at the latest.
+
+    A Celery project imports the application in its package's ``__init__``. That can run before
+    ``DJANGO_SETTINGS_MODULE`` is set, or in the middle of the settings module.
+    """
+
+    _NEEDS_NO_SETTINGS: Final = ("__class__", "_handler_loaders")
+    """The attributes that ``isinstance`` and ``run_on`` use."""
+
+    def __init__(self) -> None:
+        """Leave the construction to :meth:`_configure`."""
+
+    def __getattribute__(self, name: str) -> Any:
+        if name not in _UnconfiguredRedrive._NEEDS_NO_SETTINGS:
+            _UnconfiguredRedrive._configure(self)
+        return object.__getattribute__(self, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name not in _UnconfiguredRedrive._NEEDS_NO_SETTINGS:
+            _UnconfiguredRedrive._configure(self)
+        object.__setattr__(self, name, value)
+
+    def _configure(self) -> None:
+        """Read the settings, and turn this object into a plain :class:`DjangoRedrive`."""
+        refuse_partial_settings()
+        config = read_config()
+        if type(self) is not _UnconfiguredRedrive:  # loading the settings imported a module that used the application
+            return
+        object.__setattr__(self, "__class__", DjangoRedrive)
+        try:
+            DjangoRedrive.__init__(self, config)
+        except BaseException:  # manage.py ignores some errors, so the next use must raise this one again
+            object.__setattr__(self, "__class__", _UnconfiguredRedrive)
+            raise
+
+
+app: Final[DjangoRedrive] = _UnconfiguredRedrive()
 watch_transactions(is_in_atomic_block)

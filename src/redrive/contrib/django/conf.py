@@ -1,11 +1,16 @@
 """The ``REDRIVE`` setting."""
 
+import os
+import sys
+import traceback
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any
 
-from django.conf import settings
+from django.conf import ENVIRONMENT_VARIABLE, settings
 from django.core.exceptions import ImproperlyConfigured
+
+from redrive.errors import ConfigError
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +40,26 @@ def read_config() -> Config:
     if not isinstance(config.reuse_connections, bool):
         raise ImproperlyConfigured("REDRIVE['REUSE_CONNECTIONS'] must be True or False")
     return config
+
+
+def refuse_partial_settings() -> None:
+    """Raise :class:`ConfigError` if the settings module is still running, because Django would cache its first part.
+
+    The error is not ``ImproperlyConfigured``, which ``manage.py`` ignores while it loads the settings.
+    """
+    locations = []
+    for frame, line in traceback.walk_stack(sys._getframe()):
+        module = str(frame.f_globals.get("__name__"))
+        if frame.f_code.co_name != "<module>":
+            continue
+        locations.append(f"{frame.f_code.co_filename}:{line}")
+        if module == os.environ.get(ENVIRONMENT_VARIABLE):
+            raise ConfigError(
+                "redrive's app is used before Django's settings have finished loading, through these lines: "
+                + " -> ".join(reversed(locations)),
+                hint="remove one of these imports or make it a lazy import, or use the app in a module that the "
+                "settings do not import, such as an installed app's tasks.py",
+            )
 
 
 def check_keys(setting: str, given: object, known: Collection[str]) -> None:
