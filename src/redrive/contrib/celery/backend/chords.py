@@ -17,6 +17,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import TaskAttempt, closing_attempt, current_tenant
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.outages import as_broker_outage
 from redrive.contrib.celery.backend.sending import _build_request, _signature_names, chord_members
 from redrive.domain.outcome import DELIVERED
 from redrive.domain.sensitive import ENCRYPTED_PREFIX
@@ -38,6 +39,7 @@ class ChordBackend(KeyValueStoreBackend):  # type: ignore[misc]
 
     bridge: CeleryBridge
 
+    @as_broker_outage()
     def apply_chord(self, header_result_args: Any, body: Any, **_: Any) -> None:
         """Start a chord, and store the shape of its results if it has nested groups."""
         group_id, results = header_result_args
@@ -45,6 +47,7 @@ class ChordBackend(KeyValueStoreBackend):  # type: ignore[misc]
         header = self.encode(self.app.GroupResult(group_id, results).as_tuple()) if is_nested else None
         self.bridge.write(("open_chord", group_id, current_tenant(), header), joins_caller=True)
 
+    @as_broker_outage()
     def set_chord_size(self, group_id: str, chord_size: int | None) -> None:
         """Store the number of members. Celery calls this before it sends the last one."""
         self.bridge.write(("resize_chord", group_id, current_tenant(), chord_size), joins_caller=True)

@@ -12,6 +12,7 @@ from kombu.transport import virtual
 from redrive.contrib.celery.arrivals import find_route
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.outages import as_broker_outage
 from redrive.contrib.celery.backend.sending import send_task
 from redrive.domain.celery_message import JSON
 from redrive.errors import ConfigError
@@ -22,6 +23,7 @@ _PROPERTY: Final = str | int | float | list | dict | date | UUID | None
 class LedgerChannel(virtual.Channel):  # type: ignore[misc]
     """Turns a message into a job's payload, in the sender's thread."""
 
+    @as_broker_outage()
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         """Enqueue a task, or keep it for the next attempt if it is the running task's retry."""
         bridge: CeleryBridge = self.connection.client.transport_options["bridge"]
