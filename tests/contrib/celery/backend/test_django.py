@@ -44,6 +44,23 @@ with transaction.atomic():
     create.apply_async(["second"], task_id="same")
     (create.s("chained") | count.s()).apply_async(task_id="last")
 """
+WAIT = """
+import pytest
+from celery import chord, exceptions, group
+from redrive import NotFound
+
+committed = count.delay("committed")
+with transaction.atomic():
+    with pytest.raises(exceptions.TimeoutError):
+        committed.get(timeout=0)
+    steps = [count.si("first"), count.si("second")]
+    for workflow in (steps[0], steps[0] | steps[1], group(steps), chord(steps, count.si("body"))):
+        with pytest.raises(NotFound, match="has not committed"):
+            workflow.delay().get(timeout=5)
+    with pytest.raises(NotFound, match="non_atomic_requests"):
+        count.apply_async(["sent again"], task_id=committed.id).get(timeout=5)
+    transaction.set_rollback(True)
+"""
 READ = """
 from django.contrib.auth.models import Group
 from shop.celery import app
@@ -62,6 +79,6 @@ def test_send_joins_atomic_and_a_worker_runs_the_shared_tasks(url, tmp_path):
     (project.folder / "shop/__init__.py").write_text("from shop.celery import app as celery_app\n")
     (project.folder / "shop/tasks/celery_tasks.py").write_text(TASKS_MODULE)
     project.manage("migrate")
-    project.shell(SEND)
+    project.shell(SEND + WAIT)
     project.manage("redrive", "worker", "--burst")
     assert project.shell(READ) == "['chained', 'first', 'on commit', 'second'] True"

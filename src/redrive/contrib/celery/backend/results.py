@@ -7,7 +7,7 @@ from typing import Any, Final
 from celery import states
 from celery.backends.base import Backend
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
-from celery.result import result_from_tuple
+from celery.result import ResultSet, result_from_tuple
 from kombu.exceptions import EncodeError
 from kombu.utils import json as kombu_json
 
@@ -19,7 +19,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
 from redrive.domain.results import EncodedResult
 from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
-from redrive.errors import JobFailed, ResultUnavailable
+from redrive.errors import JobFailed, NotFound, ResultUnavailable
 from redrive.ledger.tables.celery_states import CeleryJob, CeleryState, find_state, find_task
 
 _MAX_POLL_S: Final = 0.1
@@ -110,6 +110,27 @@ class LedgerBackend(ChordBackend):
         date_done = job.ended_at and datetime.fromtimestamp(job.ended_at / 1e6, UTC).isoformat()
         return {"status": states.SUCCESS, "result": value, "traceback": None, "date_done": date_done}
 
+    def wait_for_pending(self, result: Any, *args: Any, **options: Any) -> Any:
+        """Wait for a result. Raises :class:`NotFound` if its workflow cannot start before the caller commits."""
+        if not self.app.conf.task_always_eager and self._is_uncommitted(_first_task_id(result)):
+            raise NotFound(
+                f"cannot wait for task {result.id}, because the transaction that sent it has not committed",
+                hint="call get() after the atomic() block; under ATOMIC_REQUESTS, decorate the view with "
+                "transaction.non_atomic_requests",
+            )
+        return super().wait_for_pending(result, *args, **options)
+
+    def _is_uncommitted(self, task_id: str) -> bool:
+        """Return whether only the caller's open transaction can see the task's latest job."""
+        app = self.bridge.app
+        if (connection := app.current_transaction()) is None:
+            return False
+        own_job, _ = app.ledger.lookup_sync(lambda tx: find_task(tx, task_id), connection)
+        if own_job is None:
+            return False
+        committed_job, _ = app.ledger.lookup_sync(lambda tx: find_task(tx, task_id))
+        return committed_job is None or committed_job.seq < own_job.seq
+
     def wait_for(self, task_id: str, timeout: float | None = None, interval: float = 0.5, **options: Any) -> Any:
         """Poll until the task is ready. Raises :class:`ResultUnavailable` for a success whose result is unreadable."""
         meta = super().wait_for(task_id, timeout, min(interval or _MAX_POLL_S, _MAX_POLL_S), **options)
@@ -157,6 +178,15 @@ def _readable(meta: dict[str, Any]) -> dict[str, Any]:
     if meta["status"] == states.SUCCESS and isinstance(meta["result"], ResultUnavailable):
         raise meta["result"]
     return meta
+
+
+def _first_task_id(result: Any) -> str:
+    """Return the ID of a task that starts the result's workflow. Workers send the later steps."""
+    if result.parent is not None:
+        return _first_task_id(result.parent)
+    if isinstance(result, ResultSet) and result.results:
+        return _first_task_id(result.results[0])
+    return str(result.id)
 
 
 def _is_outdated(row: CeleryState, job: CeleryJob | None) -> bool:
