@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
-from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
+from redrive.domain.actor import Role, can_access, event_types_of, is_unrestricted_actor
 from redrive.domain.limits import EACH, Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.units import MINUTE
@@ -40,6 +40,7 @@ from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
 from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables import destinations
+from redrive.ledger.tables.celery_states import find_jobs
 from redrive.ledger.tx import Tx
 lazy from redrive.ledger.queries.criteria import DeadLetterFilter
 lazy from redrive.ledger.queries.search import count_dead
@@ -163,7 +164,7 @@ class Insight:
         """Explain why a target is not making progress. Without arguments, explain the whole system.
 
         Args:
-            target: Delivery ID, destination name or ID, or tenant to explain. Omit it for all work.
+            target: Delivery ID, Celery ID, destination name or ID, or tenant to explain. Omit it for all work.
             destination: Name or ID of the destination to explain.
             tenant: Tenant to explain. With a destination or delivery, the tenant that owns it.
             handler: Handler to explain, for all tenants. Cannot be combined with another target.
@@ -189,7 +190,7 @@ class Insight:
                     lookup.resolve_deliveries(tx, actor, [target], tenant)
                 return _explain_delivery(tx, now, seq)
             if handler is None and credential is None:
-                return _explain_scope(tx, now, _resolve_target(tx, actor, target, destination, tenant))
+                return _explain_target(tx, now, actor, target, destination, tenant)
             kind = GateKind.HANDLER if credential is None else GateKind.CREDENTIAL
             if [target, *scope_args.values()].count(None) != len(scope_args):
                 raise InvalidInput(f"--{kind.label} cannot be combined with another target", param=kind.label)
@@ -315,6 +316,20 @@ def _require_known_scope(tx: Tx, now: int, limit_scope: Gate) -> Gate:
         param=limit_scope.kind.label,
         hint=f"did you mean {suggestion}?" if suggestion else names_hint,
     )
+
+
+def _explain_target(
+    tx: Tx, now: int, actor: str, target: str | None, destination: str | None, tenant: str | None
+) -> StatusExplanation:
+    """Explain the destination or tenant with this name, or else the latest job with this Celery ID."""
+    try:
+        scope = _resolve_target(tx, actor, target, destination, tenant)
+    except NotFound:
+        for seq, owner, _ in find_jobs(tx, target) if target else ():
+            if tenant in (None, owner) and can_access(actor, owner, None):
+                return _explain_delivery(tx, now, seq)
+        raise
+    return _explain_scope(tx, now, scope)
 
 
 def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | None, tenant: str | None) -> Gate:

@@ -21,7 +21,9 @@ lazy from redrive.brokers.why import why_with_queues
 _MAX_SHOWN = 20
 Target = Annotated[
     str | None,
-    typer.Argument(help="Delivery ID, destination, queue or tenant (default: all deliveries)", metavar="TARGET"),
+    typer.Argument(
+        help="Delivery ID, Celery ID, destination, queue or tenant (default: all deliveries)", metavar="TARGET"
+    ),
 ]
 
 

@@ -94,6 +94,15 @@ def test_show_finds_the_latest_job_in_the_callers_scope(rig, charge, task_id):
             assert (hidden.out, hidden.err) == ("", unknown.err.replace(unknown_id, task_id))
 
 
+def test_why_explains_the_latest_job_unless_a_tenant_has_that_name(rig, charge):
+    jobs = [send(rig, charge, "task-1", shop=shop) for shop in ("acme", "zenith")]
+    send(rig, charge, "acme", shop="acme")
+
+    assert ok("why", "task-1", "-o", "json").json["delivery"] == jobs[1]
+    assert rig.app.insight.why("task-1", tenant="acme").delivery == jobs[0]
+    assert rig.app.insight.why("acme").kind == "tenant"
+
+
 def test_command_does_not_import_celery(rig, charge, tmp_path):
     job = send(rig, charge, "task-1", order=7)
 
