@@ -86,6 +86,9 @@ class Schedule:
     """Version of the event's payload."""
     expires_us: int | None = None
     """Time within which a run must start, in place of its handler's ``expires``."""
+    keeps_cycle: bool = False
+    """Whether a run that moves within its hour, day, week or month still happens once in it. Set for Celery's beat
+    entries, whose times each process may choose at random."""
 
     def with_default_zone(self, zone: tzinfo) -> Schedule:
         """Return the schedule in ``zone``, if it has a cron expression without a zone of its own."""

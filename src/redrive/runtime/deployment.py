@@ -23,7 +23,7 @@ def describe_deployment(app: AppInternals) -> Deployment:
     return Deployment(
         app.name,
         deployments.own_handlers(app.job_handlers),
-        {name: schedules.definition_digest(schedule) for name, schedule in app.known_schedules.items()},
+        {name: schedules.deployment_digest(schedule) for name, schedule in app.known_schedules.items()},
         app.retention if app.has_explicit_retention else None,
         None if app.endpoint_template is None else app.endpoint_template._spec,
     )

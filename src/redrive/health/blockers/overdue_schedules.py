@@ -81,7 +81,10 @@ def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tup
 
 def _conflict_causes(tx: Tx, now: int) -> Iterator[Cause]:
     """Yield a cause for each unpaused schedule whose name stands for several definitions, of which only one runs."""
-    remedy = "give each application and its schedules their own names, or stop the workers of the earlier deploy"
+    remedy = (
+        "give each application and its schedules their own names, stop the workers of the earlier deploy, "
+        "or seed any random times so that every process chooses the same"
+    )
     for name, since_at in find_conflicts(tx, now).items():
         if any(state.paused_at is None for state in schedules.list_schedules(tx, now, name)):
             describe = partial(Wording, f"schedule {name} has conflicting definitions", remedy, "redrive worker list")

@@ -14,9 +14,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from redrive.domain.cron_cycle import continues_in_cycle
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
-from redrive.domain.timing import continues_after
+from redrive.domain.timing import Timing, continues_after
 from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.jobs.schedules.runs import InsertRuns, PrepareRuns, ScheduledRun
@@ -266,7 +267,7 @@ class Scheduler:
             old_timing = read_timing(state.timing)
             due_times, has_more = elapsed_due_times(old_timing, state.decided_at, now, CHUNK_SIZE)
             if state.handler == schedule.handler:
-                since = continues_after(old_timing, schedule.timing, since)
+                since = _switch_time(schedule, old_timing, since, now)
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
             due_times, has_more = [at for at in (state.next_at,) if at <= now], False
             if due_times:
@@ -284,7 +285,7 @@ class Scheduler:
         if has_more:
             state = state._replace(decided_at=due_times[-1])
         else:
-            passed, _ = elapsed_due_times(schedule.timing, since, now, CHUNK_SIZE)  # the new zone's clock is ahead
+            passed, _ = elapsed_due_times(schedule.timing, since, now, CHUNK_SIZE)  # the new time has already passed
             decision = DueDecision.REQUESTED if state.paused_at is None else DueDecision.PAUSED
             schedules.record(tx, now, schedule.name, [(at, decision, None) for at in passed])
             since = max(since, now)
@@ -293,3 +294,11 @@ class Scheduler:
             )
         schedules.save_progress(tx, state)
         return has_more
+
+
+def _switch_time(schedule: Schedule, old_timing: Timing, processed_until: int, now: int) -> int:
+    """Return the time after which the runs of a schedule's new timing are due."""
+    since = continues_in_cycle(old_timing, schedule.timing, processed_until) if schedule.keeps_cycle else None
+    if since is None:
+        return continues_after(old_timing, schedule.timing, processed_until)
+    return max(since, now - schedule.window_us)

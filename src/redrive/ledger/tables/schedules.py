@@ -6,6 +6,7 @@ from collections.abc import Container, Iterable, Sequence
 from dataclasses import fields
 from typing import Final, NamedTuple
 
+from redrive.domain.cron_cycle import cycle_of
 from redrive.domain.handlers import SWEEP
 from redrive.domain.payload import canonical_json
 from redrive.domain.ports import LIVE_US
@@ -72,10 +73,22 @@ class Occurrence(NamedTuple):
 
 def definition_digest(schedule: Schedule) -> str:
     """Return a hash of the whole definition, which is the same in every process."""
+    return _digest(schedule, str(schedule.timing))
+
+
+def deployment_digest(schedule: Schedule) -> str:
+    """Return a hash of the parts of the definition on which the workers of one deployment must agree."""
+    cycle = cycle_of(schedule.timing) if schedule.keeps_cycle else None
+    return _digest(schedule, str(cycle or schedule.timing))
+
+
+def _digest(schedule: Schedule, timing: str) -> str:
     values = {option.name: getattr(schedule, option.name) for option in fields(schedule)}
-    values |= {"timing": str(schedule.timing), "payload": canonical_json(dict(schedule.payload))}
+    values |= {"timing": timing, "payload": canonical_json(dict(schedule.payload))}
     if schedule.expires_us is None:  # keeps the digests that are already stored
         del values["expires_us"]
+    if not schedule.keeps_cycle:
+        del values["keeps_cycle"]
     return hashlib.sha256(repr(values).encode()).hexdigest()[:16]
 
 

@@ -5,6 +5,7 @@ import hashlib
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
@@ -45,7 +46,7 @@ def register_schedules(bridge: CeleryBridge) -> None:
         if not task_name or fields.get("schedule") is None:
             raise ConfigError(f"beat entry {key!r} lacks a task or a schedule", hint="complete or remove the entry")
         entry = beat.ScheduleEntry(**{**fields, "name": name, "app": bridge.celery})
-        schedule = app._schedules[name] = _define_schedule(entry)
+        schedule = app._schedules[name] = replace(_define_schedule(entry), keeps_cycle=True)
         app._run_senders[name, schedule.handler] = partial(_send_runs, bridge, entry)
 
 
