@@ -70,6 +70,7 @@ class AppInternals:
     known_schedules: Mapping[str, Schedule] = _read_from("_known_schedules")
     run_senders: Mapping[tuple[str, str], object] = _read_from("_run_senders")
     pool_aliases: Mapping[str, str] = _read_from("_pool_aliases")
+    implicit_pools: tuple[str, ...] = _read_from("_implicit_pools")
     declared_rates: Mapping[Gate, object] = _read_from("_declared_rates")
     confirms: Mapping[str, Confirm] = _read_from("_confirms")
     task_defaults: Mapping[str, Any] = _read_from("_task_defaults")

@@ -93,6 +93,25 @@ async def isolated_handlers(
 
 
 @contextlib.asynccontextmanager
+async def requiring_processes(handlers: Mapping[str, Handler], stop_worker: Callable[[], None]) -> AsyncIterator[None]:
+    """Stop a worker that exits when idle, and raise :class:`ConfigError`, if none of its forked processes can start."""
+    errors: list[Exception] = []
+
+    def give_up(error: Exception) -> None:
+        errors.append(error)
+        stop_worker()
+
+    for handler in handlers.values():
+        if isinstance(handler, _IsolatedHandler) and handler.process_slots is not None:
+            handler.process_slots.on_failed = give_up
+    yield
+    if errors:
+        raise ConfigError(
+            f"cannot start a process for jobs: {errors[0]}", hint="fix the error in the log, and start the worker again"
+        )
+
+
+@contextlib.asynccontextmanager
 async def _templates(
     launcher: ChildLauncher, launch: ChildLaunch, handler: str
 ) -> AsyncIterator[Callable[[], Template]]:
@@ -194,6 +213,8 @@ class _Pool:
                 self._waiters.popleft().set_exception(exc)
             elif self._size:
                 _log.error("cannot start a process for jobs; retrying in %g s: %s", _RESTART_PAUSE_S, str(exc))
+                if self.slots is not None and not self._loaded:
+                    self.slots.on_failed(exc)
                 await asyncio.sleep(_RESTART_PAUSE_S)
             return
         self._loaded.add(process)

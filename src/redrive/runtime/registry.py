@@ -80,6 +80,8 @@ class HandlerRegistry(Producer):
         self._run_senders: dict[tuple[str, str], PrepareRuns] = {}
         """The functions with which another library sends a schedule's runs, by schedule and handler."""
         self._pool_aliases: Mapping[str, str] = {}
+        self._consumed_pools: tuple[str, ...] = ()
+        """The pools of the queues that ``celery worker`` consumes without ``-Q``. Others may need special machines."""
         """The pool of each of another library's queues."""
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
@@ -402,12 +404,24 @@ class HandlerRegistry(Producer):
             settings = settings._for_threads()
         if any(job.outlasts_drain for job in jobs):
             settings = settings._with_full_drain()
+        if not settings.pools and (pools := self._implicit_pools) and not self._is_sandboxed:
+            settings = replace(settings, pools=pools)
         return with_selected_pools(self, self._fit_slots(settings), self._pool_aliases)
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:
         """Replace the settings. Workers that are already running are not affected."""
+        if settings.pools and not self._worker.pools and settings.pools == self._implicit_pools:
+            settings = replace(settings, pools=())  # they were read from this property, so nobody has chosen them
         self._worker = settings._unfitted()
+
+    @property
+    def _implicit_pools(self) -> tuple[str, ...]:
+        """The pools of a worker that selects none, or nothing if it runs them all."""
+        if not self._consumed_pools:
+            return ()
+        declared = [job.pool for job in self._handlers.values() if job.pool and not job.django_queues]
+        return tuple(dict.fromkeys([*self._consumed_pools, *declared]))
 
     @property
     def _stores_error_messages(self) -> bool:

@@ -36,6 +36,7 @@ from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.handlers import WorkerHandlers, open_handlers, wrap_jobs
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.internals import AppInternals
+from redrive.runtime.isolated_jobs import requiring_processes
 from redrive.runtime.job_process import inherited_channel, is_job_process, serve
 from redrive.runtime.main_thread import MainThread
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
@@ -260,6 +261,7 @@ async def _work(
             source.listening(worker, wake),
             children.running(worker, stop),
             consumers.running(stop),
+            requiring_processes(handlers.by_name, worker.stop) if exits_when_idle else contextlib.nullcontext(),
         ):
             try:
                 await worker.run(Maintenance(tasks, app.random), until_idle=until_idle, linger_s=linger_s)

@@ -42,7 +42,16 @@ def select_handlers(app: AppInternals) -> list[str]:
 
 
 def unknown_pool_warnings(app: AppInternals) -> list[str]:
-    """Describe each selected pool that may be misspelled. That is not an error, because any call can name a pool."""
+    """Describe each selected pool that may be misspelled, or each Celery queue that needs to be selected.
+
+    Neither is an error, because any call can name a pool, and other workers may run the queue.
+    """
+    if app.implicit_pools and app.worker_settings.pools == app.implicit_pools:
+        return [
+            f"this worker does not run the Celery queue {queue!r}; add it to task_queues, or start a worker with --pool"
+            for queue, pool in sorted(app.pool_aliases.items())
+            if pool not in app.implicit_pools
+        ]
     known = {DEFAULT_POOL, *app.pool_aliases.values()}
     for job in app.job_handlers.values():
         known.update(job.django_queues, [job.pool or DEFAULT_POOL])

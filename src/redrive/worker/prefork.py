@@ -31,3 +31,5 @@ class ProcessSlots:
     count: int = 0
     used: int = 0
     on_added: Callable[[], None] = lambda: None
+    on_failed: Callable[[Exception], None] = lambda error: None
+    """Called when a process fails to start while there is no other."""

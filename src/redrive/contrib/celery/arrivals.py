@@ -103,20 +103,20 @@ def describe_message(celery_app: Any, message: Any) -> TaskMessage:
         body=to_bytes(arrival.body, message.content_encoding),
         payload=payload,
         body_headers=body_headers,
-        route=find_route(celery_app, arrival.delivery_info),
+        route=find_route(celery_app.amqp.queues.consume_from, arrival.delivery_info),
         is_redelivered=arrival.is_redelivered,
         received_at=round(arrival.at_s * 1e6),
     )
 
 
-def find_route(celery_app: Any, delivery_info: Any) -> TaskRoute:
+def find_route(queues: Any, delivery_info: Any) -> TaskRoute:
     """Identify a message's queue, because its exchange could copy a replayed task to other queues too."""
     exchange, routing_key = delivery_info.get("exchange"), delivery_info.get("routing_key")
     if not exchange:
         return TaskRoute(routing_key, exchange, routing_key)
     bindings = [
         (queue.name, binding.routing_key)
-        for queue in celery_app.amqp.queues.consume_from.values()
+        for queue in queues.values()
         for binding in (queue, *queue.bindings)
         if binding.exchange is not None and binding.exchange.name == exchange and not isinstance(queue, Broadcast)
     ]

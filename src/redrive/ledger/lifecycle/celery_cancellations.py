@@ -9,11 +9,13 @@ from typing import Final
 
 from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.identity import derive_id
+from redrive.domain.job_options import JobOptions
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.celery_states import find_task, put_state
+from redrive.ledger.tables.pools import pool_of
 from redrive.ledger.tx import Tx
 
 REVOKED_HANDLER: Final = "redrive.celery.revoked"
@@ -43,7 +45,7 @@ def enqueue_revoked(tx: Tx, now: int, seq: int) -> None:
             payload, own_id = text.encode(), derive_id("celery_revoked", bytes(job_id), now)
             job = NewDelivery(
                 own_id, REVOKED_HANDLER, tenant, "", WORKFLOW_POLICY, bytes(digest), payload, content_type
-            )
+            ).with_options(JobOptions(pool=pool_of(tx, seq)))
             try:
                 with tx.savepoint():
                     tx.ledger.accept_own(tx, now, [job._replace(parent=bytes(job_id))])

@@ -10,6 +10,7 @@ from typing import Final
 from redrive.domain import identity
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION
+from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.job_options import Expiry, JobOptions
 from redrive.domain.policy import JOBS
 from redrive.errors import RedriveError
@@ -53,6 +54,8 @@ def _insert(tx: Tx, now: int, seq: int, generation: int, callback: str, options:
     names = ("envelope_version", "task", "cause", "category", "attempts", "error", "location", "message")
     failure = {"delivery_id": identity.to_text("dlv", bytes(job_id)), **dict(zip(names, facts, strict=True))}
     version, policy_version, pool, priority = next(iter(tx.rows(sql("callback_handler"), (callback,))), _UNREGISTERED)
+    if callback == CELERY_FAILURE_CALLBACK:  # it runs the task's own hooks, and the default pool may have no worker
+        pool = options.pool
     # The time tells apart two jobs with one key, the first of which retention has deleted.
     key = ("on_failure", failure["delivery_id"], generation, queued_at)
     job = NewDelivery(

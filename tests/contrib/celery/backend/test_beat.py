@@ -97,6 +97,8 @@ def test_schedule_that_cannot_be_followed_is_refused_except_in_eager_mode(when):
 
 @pytest.mark.slow
 def test_each_due_time_is_one_job_of_the_task(rig):
+    rig.celery.amqp.queues.select_add("reports")
+
     @rig.task(bind=True)
     def report(self, days, number):
         rig.calls.append((days, number, self.request.delivery_info["routing_key"], bool(self.request.expires)))

@@ -162,6 +162,7 @@ def test_ignore_and_reject(rig):
 def test_eta_queue_and_expiry_map_to_the_job(rig):
     task = rig.task(lambda: rig.calls.append(1), name="task")
     ledger_now = datetime.fromtimestamp(rig.harness.clock() / 1e6, UTC)
+    rig.celery.amqp.queues.select_add("reports")
     later = task.apply_async(eta=ledger_now + timedelta(hours=1), queue="reports")
     already_expired = task.apply_async(expires=-1)
     rig.work()

@@ -51,6 +51,9 @@ if __name__ != "<run_path>":
                  "worker_process_shutdown"):
         getattr(signals, name).connect(lambda name=name, **_: record(name), weak=False)
 
+if options.get("has_broken_template"):
+    signals.worker_init.connect(lambda **_: os._exit(9), weak=False)
+
 @app.handler("native", store_result=True)
 def native(ctx, payload):
     return os.getpid()
@@ -222,6 +225,16 @@ def test_child_is_replaced_at_its_limit_in_a_burst_run(shop: Any, process_count:
     assert used <= set(pids("worker_process_shutdown"))
     lines = [line for line in Path("log").read_text().splitlines() if "logged by the task" in line]
     assert len([json.loads(line) for line in lines]) == 4
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("options", [pytest.param({"has_broken_template": True}, id="broken")], indirect=True)
+def test_burst_run_fails_if_its_template_cannot_start(shop: Any) -> None:
+    result = shop.pid.delay()
+    with worker("cli", "--burst") as process:
+        assert process.wait(DEADLINE_S) == 2
+    assert "status 9" in Path("log").read_text()
+    assert result.state == "PENDING"
 
 
 @pytest.mark.full_except("sqlite-threads")

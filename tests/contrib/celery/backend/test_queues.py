@@ -3,15 +3,19 @@
 import asyncio
 
 import pytest
-from celery import Celery
+from celery import Celery, chord
+from celery.exceptions import ChordError, MaxRetriesExceededError
 from kombu import Exchange, Queue
+from kombu.common import Broadcast
 from tests.support.celery_bridge_tasks import do_nothing, recording_task
+from tests.support.celery_chords import define_tasks
 
 from redrive import Redrive
 from redrive.contrib.celery import run_on
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import ConfigError
 from redrive.runtime.selection import unknown_pool_warnings
+from redrive.testing import Sandbox
 from redrive.worker.settings import WorkerSettings
 
 pytestmark = [pytest.mark.slow, pytest.mark.full_except("sqlite"), pytest.mark.promise("celery-queues-and-rates")]
@@ -24,7 +28,7 @@ def run_pool(rig, pool):
     return sorted(rig.calls)
 
 
-def test_pool_selects_a_queue_and_a_plain_worker_runs_all(rig):
+def test_pool_selects_a_queue_and_a_plain_worker_runs_those_that_celery_would(rig):
     rig.celery.conf.task_routes = {"mail.*": {"queue": "mail"}}
     send = recording_task(rig, name="mail.send")
     other = recording_task(rig, name="other")
@@ -36,7 +40,94 @@ def test_pool_selects_a_queue_and_a_plain_worker_runs_all(rig):
 
     assert run_pool(rig, "celery") == ["plain"]
     assert run_pool(rig, "mail") == ["mail"]
+    assert run_pool(rig, None) == []
+    assert [line for line in unknown_pool_warnings(rig.app._internals) if "queue 'mail'" in line]
+
+    # A later release declares the queues.
+    for queue in odd_names:
+        rig.celery.amqp.queues.select_add(queue)
     assert run_pool(rig, None) == odd_names
+
+
+def test_plain_worker_runs_the_pools_of_native_tasks_and_a_sandbox_runs_all(rig):
+    rig.app.handler("native", pool="reports")(lambda context, payload: rig.calls.append(payload))
+    rig.app.enqueue("native", "report", key="1")
+    task = recording_task(rig, name="task")
+    assert run_pool(rig, None) == ["report"]
+
+    for _ in range(2):
+        with Sandbox(rig.app):
+            assert rig.app.worker_settings.pools == ()
+    task.apply_async(["gpu"], queue="gpu")
+    assert run_pool(rig, None) == []
+
+
+@pytest.mark.parametrize("exchange", ["topic", "direct", "undeclared", "broadcast"])
+def test_message_that_a_broker_could_copy_is_refused(rig, exchange):
+    shared = [Exchange(kind, type=kind) for kind in ("topic", "direct")]
+    rig.celery.conf.task_queues = [Queue(f"{each.name}{number}", each, "paid") for each in shared for number in (1, 2)]
+    route = {"queue": Broadcast("cache")} if exchange == "broadcast" else {"exchange": exchange, "routing_key": "paid"}
+
+    with pytest.raises(ConfigError, match="exactly one queue"):
+        recording_task(rig, name="task").apply_async([1], **route)
+
+    assert rig.job_count("task") == 0
+
+
+def test_queue_that_celery_creates_on_a_topic_exchange_keeps_its_pool(rig):
+    rig.celery.conf.task_create_missing_queue_exchange_type = "topic"
+    recording_task(rig, name="task").apply_async([1], queue="gpu")
+
+    assert (run_pool(rig, None), run_pool(rig, "gpu")) == ([], [1])
+
+
+@pytest.mark.parametrize(("ending", "state"), [("success", "SUCCESS"), ("cancel", "FAILURE"), ("death", "FAILURE")])
+def test_chord_ends_without_a_worker_on_the_default_queue(rig, ending, state):
+    rig.celery.conf.task_routes = {"*": "payments"}
+    echo, body, errback = define_tasks(rig)
+
+    @rig.task
+    def exit_process():
+        raise SystemExit
+
+    member = exit_process.s() if ending == "death" else echo.s(1)
+    result = chord([member, echo.s(2)])(body.s().on_error(errback.s()))
+    if ending == "cancel":
+        rig.app.cancel(rig.job(result.parent[0]).id, reason="wrong")
+    calls = run_pool(rig, "payments") + run_pool(rig, "payments")
+
+    assert (result.state, calls) == (state, [[1, 2]] if ending == "success" else [ChordError])
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_retry_in_another_queue_runs_only_there(rig, is_revoked):
+    @rig.task(bind=True)
+    def render(self):
+        rig.calls.append(self.request.retries)
+        if is_revoked:
+            rig.celery.control.revoke(self.request.id)
+        if self.request.retries < 2:
+            raise self.retry(queue="gpu", countdown=0)
+        return "done"
+
+    result = render.delay()
+    assert (run_pool(rig, None) + run_pool(rig, None), result.state) == ([0], "RETRY")
+
+    calls = run_pool(rig, "gpu") + run_pool(rig, "gpu")
+    assert (calls, result.state) == (([], "REVOKED") if is_revoked else ([1, 2], "SUCCESS"))
+    assert rig.job_count("render") == 2
+
+
+def test_retries_that_change_queues_have_a_budget(rig):
+    @rig.task(bind=True, max_retries=None)
+    def bounce(self):
+        raise self.retry(queue="gpu", countdown=0)
+
+    result = bounce.apply_async(retries=99)
+    rig.work()
+
+    assert (rig.job_count("bounce"), rig.job(result).disposition) == (1, "dead")
+    assert isinstance(result.result, MaxRetriesExceededError)
 
 
 def test_topic_bindings_choose_the_pool(rig):

@@ -22,6 +22,7 @@ class TaskAttempt:
     seq: int | None
     """The task's job, which owns the states that the attempt stores. None while a schedule sends a task."""
     is_sensitive: bool
+    pool: str | None = None
     has_body_ended: bool = False
     writes: list[Write] = field(default_factory=list)
     result: EncodedResult | None = None

@@ -24,7 +24,6 @@ from redrive.ledger.opening import is_postgres
 from redrive.ledger.tables.celery_states import CeleryState, find_task
 lazy from redrive.worker.prefork import Prefork
 
-FAILURE_CALLBACK: Final = "redrive.celery.on_failure"
 MIN_BUDGET: Final = 100
 """Attempts per job, unless its task allows more. ``max_retries`` may be None, and each ``retry`` call can raise it."""
 _POLICY: Final = JOBS.overlay(Policy(max_age="30d", base=0, jitter="none", retry_after_cap="30d"))

@@ -1,9 +1,11 @@
 """Chords. Each member's result commits with its outcome, and the last member enqueues a job that joins them."""
 
 import json
+import logging
 import math
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any, Final
 
 from celery import states
@@ -15,13 +17,13 @@ from celery.result import GroupResult, result_from_tuple
 from celery.utils.functional import _regen, maybe_list
 from kombu.utils import json as kombu_json
 
-from redrive.contrib.celery.backend.attempt import TaskAttempt, closing_attempt, current_tenant
+from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt, closing_attempt, current_tenant
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.outages import as_broker_outage
 from redrive.contrib.celery.backend.sending import _build_request, _signature_names, chord_members
 from redrive.domain.outcome import DELIVERED
 from redrive.domain.sensitive import ENCRYPTED_PREFIX
-from redrive.errors import LedgerUnavailable
+from redrive.errors import RedriveError
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.lifecycle.celery_cancellations import WORKFLOW_POLICY
 from redrive.ledger.lifecycle.chords import ChordCounts, read_chord
@@ -104,6 +106,8 @@ def _join_job(bridge: CeleryBridge, tenant: str, payload: dict[str, Any]) -> tup
     job_id, payload = f"{payload['headers']['id']}.chord", {**payload, "sent_at": time.time_ns()}
     is_sensitive = IS_SENSITIVE.get() or any(map(bridge.is_sensitive, _signature_names(payload["body"])))
     spec = JobSpec(JOIN_HANDLER, payload, key=job_id, tenant=tenant, policy=WORKFLOW_POLICY, sensitive=is_sensitive)
+    if (attempt := RUNNING_ATTEMPT.get()) is not None:  # this pool has a worker, which the default pool may lack
+        spec = replace(spec, pool=attempt.pool)
     return job_id, dump_request(_build_request(bridge, job_id, spec))
 
 
@@ -139,9 +143,10 @@ def _send_body(bridge: CeleryBridge, attempt: TaskAttempt, payload: dict[str, An
             cause = backend.exception_to_python(failed[1])
             raise _create_chord_error_with_cause(f"Dependency {failed[0].part} raised {cause!r}", cause)
         body.delay(_arrange(bridge, rows, {row.part: value for _, row, value in parts}))
-    except LedgerUnavailable:
+    except RedriveError:  # the job is retried or replayed, with the members' results, once the cause is fixed
         raise
     except Exception as exc:
+        logging.getLogger("celery.backends.base").exception("Chord %r failed", attempt.task_id)
         attempt.writes.clear()
         error = exc if isinstance(exc, ChordError) else ChordError(f"Callback error: {exc!r}")
         # Celery links an errback to a nested chord too, and calls it once, because its outer chord never ends.

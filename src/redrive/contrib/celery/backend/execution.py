@@ -22,9 +22,10 @@ from kombu.utils.imports import symbol_by_name
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.queues import find_pool
 from redrive.contrib.celery.backend.results import death_error
 from redrive.contrib.celery.backend.revocation import is_revoked
-from redrive.contrib.celery.backend.sending import read_time
+from redrive.contrib.celery.backend.sending import read_time, send_task
 from redrive.contrib.celery.backend.time_limits import soft_time_limit
 from redrive.domain.celery_message import JSON
 from redrive.domain.delivery import Disposition
@@ -84,7 +85,14 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
             outcome = NO_OP
         else:
             outcome = _trace(bridge, task, request, attempt)
-        if (message := attempt.retry_message) is not None:
+        if (message := attempt.retry_message) is not None and _needs_new_job(bridge, task, attempt, payload, message):
+            if attempt.retries + 1 < context.max_attempts:  # each job has a budget, so their number needs one too
+                message["headers"]["expires"] = None if is_replay else message["headers"].get("expires")
+                send_task(bridge, message)
+                outcome = NO_OP
+            else:
+                outcome = replace(_RETRIED, flags=Flag.FINAL)
+        elif message is not None:
             eta = read_time(bridge, message["headers"].get("eta"))
             delay_us = 0 if eta is None else max(0, round((eta - datetime.now(UTC)).total_seconds() * 1e6))
             outcome = replace(_RETRIED, retry_after_us=delay_us)
@@ -97,6 +105,17 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
         raise Retry from attempt.error
     if outcome is not DELIVERED:
         raise NoOp if outcome is NO_OP else Permanent(Category.HANDLER_ERROR) from attempt.error
+
+
+def _needs_new_job(
+    bridge: CeleryBridge, task: Any, attempt: TaskAttempt, payload: dict[str, Any], retry: dict[str, Any]
+) -> bool:
+    """Return whether a retry has another pool or hard time limit, which no attempt of this job can have."""
+    old_limit, new_limit = ((each["headers"].get("timelimit") or [None])[0] for each in (payload, retry))
+    if (old_limit or task.time_limit) != (new_limit or task.time_limit):
+        return True
+    is_rerouted = retry["properties"]["delivery_info"] != payload["properties"]["delivery_info"]
+    return is_rerouted and find_pool(bridge.celery, retry) != attempt.pool
 
 
 def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) -> Outcome:
@@ -197,6 +216,7 @@ def _build_request(bridge: CeleryBridge, task: Any, payload: dict[str, Any], is_
 def _running(bridge: CeleryBridge, context: Context, payload: dict[str, Any], seq: int) -> Iterator[TaskAttempt]:
     headers = payload["headers"]
     attempt = TaskAttempt(str(headers["id"]), headers.get("retries") or 0, context.tenant, seq, IS_SENSITIVE.get())
+    attempt.pool = options_of(context._lease.options).named_pool
     _attempts[context] = attempt
     bridge.celery.set_current()
     with RUNNING_ATTEMPT.set(attempt):

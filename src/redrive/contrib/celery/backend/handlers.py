@@ -11,7 +11,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.beat import register_schedules
-from redrive.contrib.celery.backend.bridge import FAILURE_CALLBACK, CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.checks import check_settings
 from redrive.contrib.celery.backend.chords import JOIN_HANDLER, run_join
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
@@ -20,6 +20,7 @@ from redrive.contrib.celery.backend.queues import declare_queues, declare_rates
 from redrive.contrib.celery.backend.revocation import run_revoked
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
+from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.policy import JOBS
 from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKFLOW_POLICY
 from redrive.log_redaction import redact_record
@@ -52,7 +53,7 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
         trace._install_stack_protection()
         for name in _CELERY_LOGGERS:
             logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)
-        register_handler(bridge, FAILURE_CALLBACK, partial(run_failure_callback, bridge))
+        register_handler(bridge, CELERY_FAILURE_CALLBACK, partial(run_failure_callback, bridge))
         register_handler(bridge, JOIN_HANDLER, partial(run_join, bridge), policy=WORKFLOW_POLICY)
         register_handler(bridge, REVOKED_HANDLER, partial(run_revoked, bridge), policy=WORKFLOW_POLICY)
     for name in sorted(celery.tasks.keys() - registered):
@@ -82,7 +83,7 @@ def _register_task(bridge: CeleryBridge, task: Any) -> None:
         policy=policy_of(task),
         timeout=task.time_limit or None,
         sensitive=bridge.is_sensitive(task.name),
-        on_failure=FAILURE_CALLBACK,
+        on_failure=CELERY_FAILURE_CALLBACK,
     )
     job._package = package_of(task.run)
     task.on_replace = partial(_replace_with_outcome, task.on_replace)

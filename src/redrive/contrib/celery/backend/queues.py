@@ -8,6 +8,7 @@ from typing import Any
 
 from celery.utils.time import rate as tasks_per_second
 
+from redrive.contrib.celery.arrivals import find_route
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name
 from redrive.domain.limits import MAX_TOKENS, Gate, GateKind, Rate
 from redrive.domain.pools import DEFAULT_POOL, MAX_POOL_NAME, is_django_queue
@@ -20,6 +21,19 @@ def pool_of(celery: Any, queue: str | None) -> str | None:
     return None if not queue or queue == celery.conf.task_default_queue else _pool_name(queue)
 
 
+def find_pool(celery: Any, payload: dict[str, Any]) -> str | None:
+    """Return the pool of a message's queue, or raise :class:`ConfigError` if a broker could copy or drop it."""
+    route = find_route(celery.amqp.queues, payload["properties"]["delivery_info"])
+    if route.exchange and route.queue is None:
+        raise ConfigError(
+            f"Celery task {payload['headers']['task']} was not sent, because exchange {route.exchange!r} and routing "
+            f"key {route.routing_key!r} do not select exactly one queue in task_queues",
+            param="task_queues",
+            hint="bind one queue to them in task_queues, or send the task once for each queue with queue=NAME",
+        )
+    return pool_of(celery, route.queue)
+
+
 @lru_cache(maxsize=1024)
 def _pool_name(queue: str) -> str:
     """Return the queue's name or, if no pool can have that, a similar name that ends with a hash."""
@@ -30,7 +44,7 @@ def _pool_name(queue: str) -> str:
 
 
 def declare_queues(bridge: CeleryBridge) -> None:
-    """Let ``--pool`` name the queues in the configuration. Workers find any other queue's jobs in the ledger."""
+    """Let ``--pool`` name the configured queues, and limit a plain worker to those of a plain ``celery worker``."""
     celery = bridge.celery
     queues = [*celery.amqp.queues, *(getattr(task, "queue", None) for task in celery.tasks.values())]
     for router in celery.amqp.routes:  # a function's routes are unknown until it is called
@@ -39,6 +53,8 @@ def declare_queues(bridge: CeleryBridge) -> None:
     queues += [(entry.get("options") or {}).get("queue") for entry in celery.conf.beat_schedule.values()]
     names = {getattr(queue, "name", queue) for queue in queues if queue}
     bridge.app._pool_aliases = {name: pool_of(celery, name) or DEFAULT_POOL for name in names}
+    consumed = (bridge.app._pool_aliases[name] for name in celery.amqp.queues.consume_from)
+    bridge.app._consumed_pools = (DEFAULT_POOL, *consumed)
 
 
 def declare_rates(bridge: CeleryBridge) -> None:

@@ -86,7 +86,8 @@ def _revoke(bridge: CeleryBridge, task_ids: list[str], terminate: bool) -> None:
     """
     attempt = closing_attempt()
     # Celery revokes the tasks of a failed chord's body, which a replay must still be able to run.
-    failed = {write[1] for write in attempt.writes if (write[0], write[2]) == ("put_state", "task")} if attempt else ()
+    writes = attempt.writes if attempt else ()
+    failed = {write[1] for write in writes if write[0] == "put_state" and write[2] == "task"}
     for task_id in sorted(set(task_ids).difference(failed)):
         job, _ = bridge.app.ledger.lookup_sync(lambda tx: find_task(tx, task_id))  # noqa: B023
         is_unsent = False
@@ -105,7 +106,8 @@ def is_revoked(bridge: CeleryBridge, lease: Lease, headers: dict[str, Any]) -> b
         return bridge.app.ledger.lookup_sync(lambda tx: find_state(tx, celery_id, "revoked"))
 
     row = find(headers["id"]) if lease.attempt > 1 or lease.delivery_id != stored_id(headers["id"]) else None
-    if row and (row.status in ("", f"{lease.seq}/{lease.generation}") or headers.get("replaced_task_nesting")):
+    continues_earlier_job = headers.get("replaced_task_nesting") or (lease.attempt == 1 and headers.get("retries"))
+    if row and (row.status in ("", f"{lease.seq}/{lease.generation}") or continues_earlier_job):
         return True
     return lease.generation == 0 and any(map(find, _stamp_ids(headers.get("stamps") or {})))
 

@@ -11,14 +11,15 @@ from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import closing_attempt
-from redrive.contrib.celery.backend.bridge import FAILURE_CALLBACK, CeleryBridge, handler_name, policy_of
-from redrive.contrib.celery.backend.queues import pool_of
+from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
+from redrive.contrib.celery.backend.queues import find_pool
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.contrib.celery.reports import TaskCall
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.celery_message import JSON
 from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.domain.envelope import payload_hash
+from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.ordering import key_name
 from redrive.domain.sensitive import is_encrypted
 from redrive.errors import PayloadTooLarge
@@ -35,10 +36,10 @@ _MAX_EXPIRY: Final = timedelta(days=3650)
 """The ledger refuses an expiry outside these limits, but Celery accepts it."""
 
 
-def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> None:
+def send_task(bridge: CeleryBridge, payload: dict[str, Any]) -> None:
     """Enqueue a message's payload like ``enqueue``, with its middleware and in the framework's open transaction."""
     app, task_id = bridge.app, str(payload["headers"]["id"])
-    with app._enqueue_middleware(specs := [_describe_job(bridge, payload, queue)]) as chain:
+    with app._enqueue_middleware(specs := [_describe_job(bridge, payload)]) as chain:
         request = _build_request(bridge, task_id, with_parent_tenant(specs)[0])
         if (attempt := closing_attempt()) is not None:
             attempt.writes.append(("send_task", task_id, dump_request(request)))
@@ -52,7 +53,7 @@ def send_task(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) 
     app._after_write(None, None)
 
 
-def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | None) -> JobSpec:
+def _describe_job(bridge: CeleryBridge, payload: dict[str, Any]) -> JobSpec:
     headers = payload["headers"]
     task, handler = bridge.celery.tasks.get(headers["task"]), handler_name(headers["task"])
     time_limit, soft_limit = headers.get("timelimit") or (None, None)
@@ -73,10 +74,10 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any], queue: str | No
         tenant=_find_tenant(bridge, payload) or DEFAULT_TENANT,
         at=eta,
         policy=(bridge.app._registered_policy(handler) if task is None else None) or policy_of(task),
-        pool=pool_of(bridge.celery, queue),
+        pool=find_pool(bridge.celery, payload),
         timeout=None if time_limit == getattr(task, "time_limit", None) else time_limit or None,
         expires=expires if can_expire else None,
-        on_failure=FAILURE_CALLBACK if is_observed else None,  # makes the ledger report the job's cancellation
+        on_failure=CELERY_FAILURE_CALLBACK if is_observed else None,  # makes the ledger report the job's cancellation
         # A workflow's next step carries a task's result, and its first step carries the arguments of all others.
         sensitive=(attempt is not None and attempt.is_sensitive) or any(map(bridge.is_sensitive, names)),
     )
@@ -124,7 +125,9 @@ def _find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
 def _build_request(bridge: CeleryBridge, task_id: str, spec: JobSpec) -> EnqueueRequest:
     """Prepare the job with Celery's JSON, because the ledger's own would sort the keys of the arguments."""
     app, body = bridge.app, kombu_json.dumps(spec.payload, separators=(",", ":")).encode()
-    if len(body) > app.max_payload_bytes:
+    # The tasks whose results a workflow's next step carries have already run, so refusing it would lose their work.
+    is_next_step = (attempt := closing_attempt()) is not None and attempt.seq is not None
+    if len(body) > app.max_payload_bytes and not is_next_step:
         raise PayloadTooLarge(
             f"the message for {spec.handler} is {len(body)} bytes, the limit is {app.max_payload_bytes}",
             param="payload",

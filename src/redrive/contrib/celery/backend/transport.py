@@ -9,7 +9,6 @@ from uuid import UUID
 from kombu import compression
 from kombu.transport import virtual
 
-from redrive.contrib.celery.arrivals import find_route
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.outages import as_broker_outage
@@ -54,7 +53,7 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
         if attempt is not None and (headers["id"], headers["retries"]) == (attempt.task_id, attempt.retries + 1):
             attempt.retry_message = payload
         else:
-            send_task(bridge, payload, find_route(bridge.celery, delivery_info).queue)
+            send_task(bridge, payload)
 
 
 class LedgerTransport(virtual.Transport):  # type: ignore[misc]
