@@ -95,7 +95,7 @@ def main() -> int:
     parser.add_argument("--reports", type=Path, default=ROOT / "build/celery", help="folder for results and logs")
     options, arguments = parser.parse_known_args()
     folder, known = download_tests(), tomllib.loads(KNOWN_DIFFERENCES.read_text())
-    results = {}
+    results: dict[str, str] = {}
     parts = [(pool, part) for pool, count in PARTS.items() for part in range(count)]
     with ThreadPoolExecutor(len(parts)) as executor:
         for run in [executor.submit(run_tests, folder, *part, options.reports, arguments) for part in parts]:
