@@ -379,7 +379,7 @@ class Redrive(
             linger: With ``burst``, how long to stay idle before exiting: seconds, a timedelta or a string such as
                 ``30s``.
             pool: Run only this pool or list of pools. ``default`` has webhooks and jobs without a pool. Defaults to
-                ``WorkerSettings.pools``, or else all pools.
+                ``WorkerSettings.pools``.
 
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
@@ -411,7 +411,7 @@ class Redrive(
                 ``30s``.
             stop: Set this event to shut down gracefully.
             pool: Run only this pool or list of pools. ``default`` has webhooks and jobs without a pool. Defaults to
-                ``WorkerSettings.pools``, or else all pools.
+                ``WorkerSettings.pools``.
 
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.

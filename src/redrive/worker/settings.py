@@ -77,7 +77,8 @@ class WorkerSettings:
         webhook_slots: Maximum concurrent webhooks in addition to ``slots``, of which one destination can use ``slots``.
             With 0, webhooks share ``slots`` with jobs. Defaults to 2,000, or to 0 if ``slots`` or ``spare_slots`` is
             set. The open-file limit can lower it.
-        pools: The only pools to run. ``default`` has webhooks and jobs without a pool. By default all pools run.
+        pools: The only pools to run. ``default`` has webhooks and jobs without a pool. By default all pools run,
+            except the Celery queues that ``celery worker`` would not consume.
         max_jobs: Number of finished jobs after which a worker process or isolated child is replaced. No limit by
             default. Only ``redrive worker`` replaces the worker process itself.
         max_memory: Resident memory in bytes above which a worker process or isolated child is replaced, once its
