@@ -12,3 +12,8 @@ def application(url: str, receiver_port: int = 0) -> Redrive:
     app = Redrive(url, address_policy=AddressPolicy.build(["127.0.0.1/32"], [receiver_port]))
     app.configure_webhooks(secret_keys=[f"env:{ENCRYPTION_KEY_VARIABLE}"])
     return app
+
+
+def sensitive_application(url: str) -> Redrive:
+    """Return an application whose tasks are sensitive."""
+    return Redrive(url, secret_keys=[f"env:{ENCRYPTION_KEY_VARIABLE}"], task_defaults={"sensitive": True})

@@ -14,7 +14,7 @@ from typing import Any, Self
 import psycopg
 from tests.support.services.brokers import RabbitServer
 
-from benchmarks.saas.application import application
+from benchmarks.saas.application import application, sensitive_application
 from benchmarks.saas.conditions import ASYNC_SLOTS, LOOKUP_S, SYNC_SLOTS
 from benchmarks.saas.processes import TIMEOUT_S, Workers, run_workers
 from benchmarks.saas.rig import Rig, batches
@@ -160,6 +160,17 @@ class RedriveQueue(PostgresQueue):
 
 class RedriveSyncQueue(RedriveQueue):
     app_name = "sync_app"
+
+
+class RedriveSensitiveQueue(RedriveQueue):
+    app_name = "sensitive_app"
+
+    @cached_property
+    def app(self) -> Redrive:
+        return self.stack.enter_context(sensitive_application(self.url))
+
+    def enqueue(self, numbers: range, connection: Any = None, **options: Any) -> None:
+        super().enqueue(numbers, connection, sensitive=True, **options)
 
 
 class RedrivePrefetchQueue(RedriveSyncQueue):

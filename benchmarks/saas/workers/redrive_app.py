@@ -1,11 +1,11 @@
-"""The applications for ``redrive worker``: ``app`` has async tasks, and ``sync_app`` has sync ones."""
+"""The applications for ``redrive worker``: ``app`` has async tasks, and the others have sync ones."""
 
 import os
 import socket
 import time
 from typing import Any
 
-from benchmarks.saas.application import application
+from benchmarks.saas.application import application, sensitive_application
 from benchmarks.saas.conditions import DOMAIN
 from benchmarks.saas.workers import load_options
 
@@ -22,6 +22,8 @@ def stub_lookup(host: str | bytes | None, *args: Any, **kwargs: Any) -> Any:
 
 socket.getaddrinfo = stub_lookup
 app, sync_app = application(options.url, options.receiver_port), application(options.url)
+sensitive_app = sensitive_application(options.url)
 for number in range(options.handlers):
     app.task(name=f"job_{number}")(async_job)
     sync_app.task(name=f"job_{number}")(sync_job)
+    sensitive_app.task(name=f"job_{number}")(sync_job)
