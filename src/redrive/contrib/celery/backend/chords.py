@@ -19,6 +19,7 @@ from kombu.utils import json as kombu_json
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt, closing_attempt, current_tenant
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.execution import _running
 from redrive.contrib.celery.backend.outages import as_broker_outage
 from redrive.contrib.celery.backend.sending import _build_request, _signature_names, chord_members
 from redrive.domain.outcome import DELIVERED
@@ -30,7 +31,6 @@ from redrive.ledger.lifecycle.chords import ChordCounts, read_chord
 from redrive.ledger.tables.celery_states import CeleryState
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.process.running_job import IS_SENSITIVE
-lazy from redrive.contrib.celery.backend.execution import _running
 lazy from redrive.worker.context import Context
 
 JOIN_HANDLER: Final = "redrive.celery.chord"

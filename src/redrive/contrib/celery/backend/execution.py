@@ -22,8 +22,8 @@ from kombu.utils.imports import symbol_by_name
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.deaths import death_error
 from redrive.contrib.celery.backend.queues import find_pool
-from redrive.contrib.celery.backend.results import death_error
 from redrive.contrib.celery.backend.revocation import is_revoked
 from redrive.contrib.celery.backend.sending import read_time, send_task
 from redrive.contrib.celery.backend.time_limits import soft_time_limit

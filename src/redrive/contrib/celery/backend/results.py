@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from celery import states
 from celery.backends.base import Backend
-from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
+from celery.exceptions import TaskRevokedError
 from celery.result import ResultSet, result_from_tuple
 from kombu.exceptions import EncodeError
 from kombu.utils import json as kombu_json
@@ -14,26 +14,18 @@ from kombu.utils import json as kombu_json
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, closing_attempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.chords import ChordBackend
+from redrive.contrib.celery.backend.deaths import death_error
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category
 from redrive.domain.results import EncodedResult
 from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
-from redrive.errors import JobFailed, NotFound, ResultUnavailable
+from redrive.errors import NotFound, ResultUnavailable
 from redrive.ledger.tables.celery_states import CeleryJob, CeleryState, find_state, find_task
 
 _MAX_POLL_S: Final = 0.1
 _MAX_UNFINISHED_PER_POLL: Final = 50
 _NATIVE_JOIN_BACKENDS: Final = ("redis", "sentinel", "rpc", "cache", "gs")
-_LOST: Final = (Category.WORKER_LOST, Category.SHUTDOWN, Category.HANDLER_ERROR)
-
-
-def death_error(delivery_id: str, category: str | None) -> Exception:
-    """Return the exception of a task that has died outside Celery's code."""
-    classes = {Category.HANDLER_TIMEOUT: TimeLimitExceeded} | dict.fromkeys(_LOST, WorkerLostError)
-    text = f"job {delivery_id} was dead-lettered ({category}); for details, run: redrive why {delivery_id}"
-    error: Exception = next((cls for key, cls in classes.items() if key == category), JobFailed)(text)
-    return error
 
 
 class LedgerBackend(ChordBackend):
