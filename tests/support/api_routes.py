@@ -23,6 +23,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "events": [{"event_type": "order.paid", "event_id": "E", "payload": {}}],
     "jobs": [{"handler": "mail", "key": "K", "policy": policy_table(JOBS)}],
     "handler": "mail",
+    "task_id": "order-7",
     "name": "hooks-2",
     "settings": {"url": "https://example.com/2"},
     "gate": {"kind": "tenant", "name": "acme"},

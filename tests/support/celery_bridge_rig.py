@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import logging
 from functools import partial
+from unittest import mock
 
 from celery import Celery
 from tests.support.reads_support import ledger_location, opened
@@ -58,9 +60,20 @@ def _tick(harness):
 
 
 @contextlib.contextmanager
+def _celery_loggers_enabled():
+    """Undo the logging set-up of earlier tests in this process, so that Celery's records reach ``caplog``."""
+    with contextlib.ExitStack() as patches:
+        for name in [name for name in logging.root.manager.loggerDict if name.partition(".")[0] == "celery"]:
+            logger = logging.getLogger(name)
+            patches.enter_context(mock.patch.multiple(logger, disabled=False, propagate=True, level=logging.NOTSET))
+        yield
+
+
+@contextlib.contextmanager
 def bridge_rig(request, tmp_path, *, app_options=None, **options):
     """Yield a rig on the ledger that ``request.param``, one of ``LEDGERS``, names. ``options`` go to ``run_on``."""
     with (
+        _celery_loggers_enabled(),
         opened(ledger_location(request, tmp_path)) as harness,
         Redrive(harness.url, environment="test", clock=partial(_tick, harness), **(app_options or {})) as app,
     ):

@@ -39,9 +39,9 @@ lazy from redrive.worker.settings import WorkerSettings
 class SweepScheduleHost(Protocol):
     """Registers the handlers that scheduled sweeps need, and looks after their archives."""
 
-    known: KnownPolicies
-
     def _serve_schedules(self) -> None: ...
+    @property
+    def known(self) -> KnownPolicies: ...
     @property
     def upkeep(self) -> Callable[[Event], bool]: ...
     @property

@@ -1,4 +1,4 @@
-"""Runs one attempt of a task through Celery's tracer, or Celery's failure code for a job that has died outside it."""
+"""Runs one attempt of a task through Celery's tracer, or Celery's code for a job that has ended outside it."""
 
 import contextlib
 import logging
@@ -14,7 +14,7 @@ from billiard.einfo import ExceptionInfo
 from celery import signals, states
 from celery.app import trace
 from celery.app.task import Context as RequestContext
-from celery.exceptions import MaxRetriesExceededError, Reject
+from celery.exceptions import MaxRetriesExceededError, Reject, TaskRevokedError
 from celery.result import denied_join_result
 from celery.worker.state import successful_requests
 from kombu.utils import json as kombu_json
@@ -190,6 +190,30 @@ def _fail(bridge: CeleryBridge, task: Any, payload: dict[str, Any], error: Excep
                 trace.TraceInfo(states.FAILURE, error).handle_error_state(task, task.request)
     finally:
         task.pop_request()
+
+
+def run_revoked(bridge: CeleryBridge, context: Context, payload: dict[str, Any] | None) -> None:
+    """Send the signal of a task whose job is cancelled, and end the chords that wait for it or its dead letter."""
+    if not payload:  # a placeholder
+        raise NoOp
+    headers, backend = payload["headers"], bridge.celery.backend
+    job, _ = bridge.app.ledger.lookup_sync(lambda tx: find_task(tx, headers["id"]))
+    if job is not None and job.disposition not in (Disposition.CANCELLED, Disposition.DEAD):
+        raise NoOp  # it has succeeded late, or has been sent again
+    task, request = bridge.celery.tasks.get(headers["task"]), RequestContext(headers, **payload["workflow"])
+    with _running(bridge, context, payload, job.seq if job else context._lease.seq) as attempt:
+        attempt.has_body_ended = True
+        if job is not None and job.disposition == Disposition.DEAD:  # its state remains FAILURE
+            error = TaskRevokedError("discarded")
+            backend.on_chord_part_return(request, states.REVOKED, error)
+            backend.fail_members([*(request.chain or ()), *filter(None, [request.chord])], error, states.REVOKED)
+        elif task is None:  # a deploy has removed it
+            backend.mark_as_revoked(request.id, "revoked", request)
+        else:
+            was_killed = job is not None and job.last_category == Category.HANDLER_ERROR
+            reason, signal = ("terminated", 9) if was_killed else ("revoked", None)
+            _build_request(bridge, task, payload, False)._announce_revoked(reason, was_killed, signal, False)
+    attempt.outcome = DELIVERED
 
 
 def _build_request(bridge: CeleryBridge, task: Any, payload: dict[str, Any], is_redelivered: bool) -> Any:

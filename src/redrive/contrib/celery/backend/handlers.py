@@ -14,10 +14,9 @@ from redrive.contrib.celery.backend.beat import register_schedules
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.checks import check_settings
 from redrive.contrib.celery.backend.chords import JOIN_HANDLER, run_join
-from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_task
+from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_revoked, run_task
 from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
 from redrive.contrib.celery.backend.queues import declare_queues, declare_rates
-from redrive.contrib.celery.backend.revocation import run_revoked
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import CELERY_FAILURE_CALLBACK

@@ -1,28 +1,21 @@
-"""Celery's remote control, of which ``revoke`` and ``ping`` are supported, and Celery's code for a revoked task."""
+"""Celery's remote control, of which ``revoke`` and ``ping`` are supported."""
 
 import json
 from dataclasses import replace
 from typing import Any, Final
 
-from celery import states
 from celery.app.control import Control
-from celery.app.task import Context as RequestContext
-from celery.exceptions import TaskRevokedError
 from celery.utils.functional import maybe_list
 
 from redrive.contrib.celery.backend.attempt import closing_attempt, current_tenant
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.sending import _build_request as build_enqueue_request
 from redrive.contrib.celery.backend.transport import LedgerTransport
-from redrive.domain.delivery import AcceptResult, Disposition, Lease
-from redrive.domain.outcome import DELIVERED, Category
-from redrive.domain.signals import NoOp
+from redrive.domain.delivery import AcceptResult, Lease
 from redrive.errors import ConfigError
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKFLOW_POLICY
 from redrive.ledger.tables.celery_states import find_state, find_task, stored_id
-lazy from redrive.contrib.celery.backend import execution
-lazy from redrive.worker.context import Context
 
 _ALTERNATIVES: Final = {
     "rate_limit": "redrive limit",
@@ -110,27 +103,3 @@ def is_revoked(bridge: CeleryBridge, lease: Lease, headers: dict[str, Any]) -> b
     if row and (row.status in ("", f"{lease.seq}/{lease.generation}") or continues_earlier_job):
         return True
     return lease.generation == 0 and any(map(find, _stamp_ids(headers.get("stamps") or {})))
-
-
-def run_revoked(bridge: CeleryBridge, context: Context, payload: dict[str, Any] | None) -> None:
-    """Send the signal of a task whose job is cancelled, and end the chords that wait for it or its dead letter."""
-    if not payload:  # a placeholder
-        raise NoOp
-    headers, backend = payload["headers"], bridge.celery.backend
-    job, _ = bridge.app.ledger.lookup_sync(lambda tx: find_task(tx, headers["id"]))
-    if job is not None and job.disposition not in (Disposition.CANCELLED, Disposition.DEAD):
-        raise NoOp  # it has succeeded late, or has been sent again
-    task, request = bridge.celery.tasks.get(headers["task"]), RequestContext(headers, **payload["workflow"])
-    with execution._running(bridge, context, payload, job.seq if job else context._lease.seq) as attempt:
-        attempt.has_body_ended = True
-        if job is not None and job.disposition == Disposition.DEAD:  # its state remains FAILURE
-            error = TaskRevokedError("discarded")
-            backend.on_chord_part_return(request, states.REVOKED, error)
-            backend.fail_members([*(request.chain or ()), *filter(None, [request.chord])], error, states.REVOKED)
-        elif task is None:  # a deploy has removed it
-            backend.mark_as_revoked(request.id, "revoked", request)
-        else:
-            was_killed = job is not None and job.last_category == Category.HANDLER_ERROR
-            reason, signal = ("terminated", 9) if was_killed else ("revoked", None)
-            execution._build_request(bridge, task, payload, False)._announce_revoked(reason, was_killed, signal, False)
-    attempt.outcome = DELIVERED
