@@ -131,12 +131,13 @@ def test_every_logger_is_redacted():
 
 
 @pytest.mark.slow
-def test_access_log_of_a_mounted_console_has_no_link(tmp_path):
+def test_access_log_of_a_mounted_console_has_no_link(tmp_path, monkeypatch):
     with make_app(tmp_path) as app:
         link = app.tokens._create_sign_in_link("ada", Role.ADMIN)
         handler = logging.StreamHandler(io.StringIO())
         handler.setFormatter(uvicorn.logging.AccessFormatter("%(request_line)s %(status_code)s", use_colors=False))
-        logging.getLogger("uvicorn.access").addHandler(handler)
+        # A handler that an earlier test's server left behind could redact the record first.
+        monkeypatch.setattr(logging.getLogger("uvicorn.access"), "handlers", [handler])
         server = uvicorn.Server(uvicorn.Config(Console(app), port=0, lifespan="off", log_config=None, log_level="info"))
         thread = threading.Thread(target=server.run)
         thread.start()
@@ -147,7 +148,6 @@ def test_access_log_of_a_mounted_console_has_no_link(tmp_path):
         finally:
             server.should_exit = True
             thread.join()
-            logging.getLogger("uvicorn.access").removeHandler(handler)
     assert handler.stream.getvalue() == "HEAD /sign-in/***?token=ours HTTP/1.1 200 OK\n"
 
 

@@ -241,7 +241,7 @@ class Outcome:
     """Whether a service may still run the job for ``retry_after_us``. The policy does not cap that wait."""
     exception_text: ExceptionText | None = field(default=None, repr=False, compare=False)
     """The details that a text log adds to the failure's line."""
-    writes: Sequence[Write] | None = field(default=None, repr=False, compare=False)
+    writes: Sequence[Sequence[Any]] | None = field(default=None, repr=False, compare=False)
     """Changes that commit with the outcome. A permanent failure with a list, even an empty one, needs no callback."""
 
 

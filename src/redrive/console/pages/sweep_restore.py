@@ -31,7 +31,7 @@ def _load_preview(visit: UserContext, sweep: str) -> RestoreReport:
 
 def _command(visit: UserContext, sweep: str) -> str:
     flags = [f"--{name} {shell_quote(value)}" for name, value in _options(visit).items()]
-    return " ".join(["redrive sweep restore", shell_quote(sweep), *flags])
+    return " ".join([f"redrive sweep restore {shell_quote(sweep)}", *flags])
 
 
 def _render_report(visit: UserContext, report: RestoreReport) -> Response:

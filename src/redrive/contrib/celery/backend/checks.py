@@ -87,6 +87,6 @@ def _exit_if_on_ledger(sender: Any, **_: Any) -> None:
     is_celery_program = hasattr(sender, "start")  # redrive's workers send worker_init too
     if is_celery_program and hasattr(sender.app, "redrive_bridge"):
         raise SystemExit(  # Celery's signals log and ignore any ordinary exception
-            "this Celery application runs on redrive: run `redrive worker` (in Django, `manage.py redrive worker`) "
-            "instead of `celery worker` and `celery beat`. To drain the old broker, start Celery without calling run_on"
+            "this Celery application runs on redrive. To drain the old broker, start Celery without calling run_on. "
+            "Otherwise, instead of `celery worker` and `celery beat`, run: redrive worker (manage.py in Django)"
         )

@@ -57,7 +57,7 @@ class CeleryPrefork:
 
 
 def send_signals_from_hooks(bridge: CeleryBridge) -> None:
-    """With ``threads=True``, send the worker's signals when the redrive worker starts and stops."""
+    """With ``threads=True``, send the worker's signals when a worker starts and stops."""
     running = contextlib.ExitStack()
 
     @bridge.app.hooks.on_worker_start

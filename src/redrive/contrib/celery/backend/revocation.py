@@ -18,13 +18,14 @@ from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKF
 from redrive.ledger.tables.celery_states import find_state, find_task, stored_id
 
 _ALTERNATIVES: Final = {
-    "rate_limit": "redrive limit",
-    "cancel_consumer": "redrive pause",
-    "add_consumer": "redrive resume",
-    **dict.fromkeys(("purge", "revoke_by_stamped_headers"), "redrive cancel"),
-    **dict.fromkeys(("active", "reserved", "scheduled", "revoked", "query_task"), "redrive delivery list"),
-    **dict.fromkeys(("stats", "registered", "active_queues", "report"), "redrive status"),
+    "rate_limit": "limit",
+    "cancel_consumer": "pause",
+    "add_consumer": "resume",
+    **dict.fromkeys(("purge", "revoke_by_stamped_headers"), "cancel"),
+    **dict.fromkeys(("active", "reserved", "scheduled", "revoked", "query_task"), "delivery list"),
+    **dict.fromkeys(("stats", "registered", "active_queues", "report"), "status"),
 }
+"""The command that replaces each of Celery's remote control commands."""
 
 
 class LedgerControl(Control):  # type: ignore[misc]
@@ -62,7 +63,7 @@ def _unsupported(command: str) -> ConfigError:
     detail = " with terminate=True" if command == "revoke_by_stamped_headers" else ""
     return ConfigError(
         f"Celery's remote control command {command}{detail} is not available on redrive",
-        hint=f"for the alternative, run: {_ALTERNATIVES.get(command, 'redrive worker')} --help",
+        hint=f"for the alternative, run: redrive {_ALTERNATIVES.get(command, 'worker')} --help",
     )
 
 
