@@ -138,6 +138,7 @@ def test_outcome_has_empty_defaults_and_is_frozen() -> None:
         "is_outage": False,
         "may_be_running": False,
         "exception_text": None,
+        "writes": None,
     }
     with pytest.raises(dataclasses.FrozenInstanceError):
         plain.status = 500  # type: ignore[misc]
