@@ -69,7 +69,7 @@ async def isolated_handlers(
     jobs = {name: job for name, job in jobs.items() if job.isolate and runs(name, job.django_queues)}
     launch = None
     if jobs and not app.is_sandboxed and (launch := build_launch(app, command, IDLE_TIMEOUT_S)) is None:
-        unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None
+        unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app.application) else None
         need = "sets isolate=True" if jobs[min(jobs)].prefork is None else "runs in child processes"
         raise ConfigError(
             f"handler {min(jobs)!r} {need}, but a child process cannot import the application",

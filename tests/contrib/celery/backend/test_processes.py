@@ -83,11 +83,8 @@ def wait(has_descendant=False):
 if not celery.redrive_bridge.threads:
     celery.task(name="soft", shared=False, soft_time_limit=0.1)(wait.run)
     celery.task(name="hard", shared=False, time_limit=0.1)(wait.run)
-
-if __name__ == "__main__":
-    app.run()
 """
-WORKERS = {"cli": ["-m", "redrive", "worker", "--app", "shop:app"], "script": ["shop.py"]}
+WORKERS = {"cli": ["-m", "redrive", "worker", "--app", "shop:app"], "script": ["-c", "import shop; shop.app.run()"]}
 
 
 @pytest.fixture
