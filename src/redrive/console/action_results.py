@@ -24,7 +24,7 @@ _MAX_LINE_CHARS: Final = 400
 
 
 class ActionResult(NamedTuple):
-    """What an action did, and a line for each part of its work that it could not do."""
+    """An action's result, with a line for each part of its work that it could not do."""
 
     message: str
     shortfalls: Sequence[str] = ()

@@ -39,7 +39,7 @@ class WaitReason(Record):
     """Number of deliveries that it delays. A delivery can have several reasons."""
     summary: str
     changed_by: str
-    """Who can end the wait, such as ``the receiver``."""
+    """The party that can end the wait, such as ``the receiver``."""
     remedy: str
     command: str | None = None
     """The command for the remedy, without connection options."""

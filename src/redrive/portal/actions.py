@@ -54,8 +54,8 @@ def resume(context: CustomerContext) -> Response:
 def dismiss(context: CustomerContext) -> Response:
     """Stop reporting an endpoint's failed events as missed, unless there are more than the page showed."""
     missed = context.endpoints.get(context.endpoint_id, actor=context.actor).missed
-    shown = context.form.get("failed", "")
-    if missed is not None and shown.isdecimal() and len(shown) < 10 and missed.failed > int(shown):
+    shown_count = context.form.get("failed", "")
+    if missed is not None and shown_count.isdecimal() and len(shown_count) < 10 and missed.failed > int(shown_count):
         raise Conflict("nothing was dismissed, because more events have failed; review them, and try again")
     count = context.endpoints.dismiss(context.endpoint_id, actor=context.actor)
     return _to_endpoint(context, "dismissed", reports.encode({"dismissed": count}))

@@ -111,7 +111,7 @@ def _needs_new_job(
     bridge: CeleryBridge, task: Any, attempt: TaskAttempt, payload: dict[str, Any], retry: dict[str, Any]
 ) -> bool:
     """Return whether a retry has another pool or hard time limit, which no attempt of this job can have."""
-    old_limit, new_limit = ((each["headers"].get("timelimit") or [None])[0] for each in (payload, retry))
+    old_limit, new_limit = ((message["headers"].get("timelimit") or [None])[0] for message in (payload, retry))
     if (old_limit or task.time_limit) != (new_limit or task.time_limit):
         return True
     is_rerouted = retry["properties"]["delivery_info"] != payload["properties"]["delivery_info"]
