@@ -9,7 +9,7 @@ def application(url: str, receiver_port: int = 0) -> Redrive:
     """Return an application with default settings, except that SSRF protection allows the receiver."""
     if not receiver_port:
         return Redrive(url)
-    app = Redrive(url, address_policy=AddressPolicy.build(["127.0.0.1/32"], [receiver_port]))
+    app = Redrive(url, endpoint_address_policy=AddressPolicy.build(["127.0.0.1/32"], [receiver_port]))
     app.configure_webhooks(secret_keys=[f"env:{ENCRYPTION_KEY_VARIABLE}"])
     return app
 
