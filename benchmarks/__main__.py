@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
 from fnmatch import fnmatch
 from pathlib import Path
@@ -23,7 +24,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     add = parser.add_argument
     add("scenarios", nargs="*", metavar="SCENARIO", help=f"Any of {', '.join(scenario_names())} (default: all)")
-    add("--runs", type=int, help="Runs of each workload; results are medians (default: set by the scenario)")
+    add("--runs", type=int, help="Runs of each workload; results are medians (default: set by each row)")
     add("--scale", type=float, default=1.0, help="Multiply every count; only results at 1 are published (default: 1)")
     add("--only", nargs="+", action="extend", metavar="ROW", help="Rows to measure, by name or wildcard pattern")
     add("--list", action="store_true", help="List the rows without measuring them")
@@ -52,16 +53,22 @@ def prepare_process() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
+def elapsed(started_at: float) -> str:
+    minutes, seconds = divmod(round(time.monotonic() - started_at), 60)
+    return f"{minutes} min {seconds} s"
+
+
 def measure(name: str, rows: list[Row], runs: int | None, scale: float) -> bool:
     scenario = load_scenario(name)
     output = (PUBLISHED if scale == 1 else BUILD) / f"{name}.json"
     print(f"== {name}: saving to {output.relative_to(ROOT)}", flush=True)
     BUILD.mkdir(parents=True, exist_ok=True)
+    started_at = time.monotonic()
     with tempfile.TemporaryDirectory(prefix=f"{name}-", dir=BUILD) as folder, ExitStack() as stack:
         context = Context(folder=Path(folder), scale=scale, stack=stack)
-        return run_rows(
-            scenario, rows, context, output, runs=runs or scenario.runs, version=measured_version(), machine=machine()
-        )
+        passed = run_rows(scenario, rows, context, output, runs=runs, version=measured_version(), machine=machine())
+    print(f"== {name}: {'passed' if passed else 'FAILED'} in {elapsed(started_at)}", flush=True)
+    return passed
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -78,8 +85,10 @@ def main(argv: list[str] | None = None) -> int:
             print(name, *(f"  {row.name:<28} {row.title}" for row in rows), sep="\n")
         return 0
     prepare_process()
-    passed = [measure(name, rows, arguments.runs, arguments.scale) for name, rows in selection.items()]
-    return 0 if all(passed) else 1
+    started_at = time.monotonic()
+    failed = [name for name, rows in selection.items() if not measure(name, rows, arguments.runs, arguments.scale)]
+    print(f"Finished in {elapsed(started_at)}. Failed scenarios: {', '.join(failed) or 'none'}")
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -28,8 +29,7 @@ HEADLINES = (
 """The rates that the README repeats. Each compares its first row with the fastest peer in any of its rows."""
 OMITTED_ROWS = {
     "saas": ("job_bytes", "leftover", "webhook_bytes", "limit_pages"),  # covered by the cost tables and by `fleet`
-    "peers": ("dramatiq_2ms", "prefetch_2ms"),  # covered by `saas`
-    "sweeps": ("ownership", "cascades"),  # compared with an earlier release
+    "peers": ("prefetch_2ms",),  # covered by `saas`
 }
 """The rows that ``make bench`` checks, but that their scenario's table does not show."""
 TIE = 1.1
@@ -43,8 +43,12 @@ def table(rows: Iterable[Sequence[str]]) -> str:
     return "\n".join([heading, "|" + "---|" * len(header), *lines])
 
 
-def provenance(result: Result) -> str:
-    runs = "One run" if result.runs == 1 else f"Medians of {result.runs} runs"
+def run_count(result: Result) -> str:
+    return f"{result.runs} and {result.baseline_runs}" if result.baseline_runs else str(result.runs)
+
+
+def provenance(result: Result, *, has_runs_column: bool = False) -> str:
+    runs = "Runs" if has_runs_column else "One run" if result.runs == 1 else f"Medians of {result.runs} runs"
     return f"{runs} of {result.version}, on {result.machine}."
 
 
@@ -55,23 +59,35 @@ def table_cells(result: Result) -> list[str]:
 
 
 def result_table(results: Sequence[Result]) -> str:
-    """Render results with their provenance. Rows that differ from the majority get a numbered note."""
-    origins = Counter(map(provenance, results)).most_common()
+    """Render results with their provenance. Rows from another commit or machine than most get a numbered note."""
+    has_runs_column = len({count for result in results for count in (result.runs, result.baseline_runs) if count}) > 1
+    origin_of = partial(provenance, has_runs_column=has_runs_column)
+    origins = Counter(map(origin_of, results)).most_common()
     marks = {origin: f" ({number})" if number else "" for number, (origin, _) in enumerate(origins)}
-    rows = [[result.title + marks[provenance(result)], *table_cells(result)] for result in results]
+    rows = [[result.title + marks[origin_of(result)], *table_cells(result)] for result in results]
     for previous, row in reversed(list(pairwise(rows))):
         if row[:2] == previous[:2]:  # the same figure, against another peer
             row[:2] = "", ""
     header = ["Measurement", "redrive", "Compared with", "Ratio"]
     columns = len(header) if any(result.baseline is not None for result in results) else 2
     notes = textwrap.fill("".join(f"{mark} {origin}" for origin, mark in marks.items()).strip(), 120)
-    return f"{table(row[:columns] for row in (header, *rows))}\n\n{notes}"
+    lines = [row[:columns] for row in (header, *rows)]
+    if has_runs_column:
+        lines = [[*line, runs] for line, runs in zip(lines, ["Runs", *map(run_count, results)], strict=True)]
+        notes = f"A figure with several runs is their median. Two counts are redrive's and the other's.\n{notes}"
+    return f"{table(lines)}\n\n{notes}"
 
 
 def headline(rates: Sequence[Result]) -> Result:
     """Return the first result, compared with the fastest of the results' peers."""
-    fastest = max(rates, key=lambda result: result.baseline or 0)
-    return dataclasses.replace(rates[0], baseline=fastest.baseline, baseline_title=fastest.baseline_title)
+    ours, fastest = rates[0], max(rates, key=lambda result: result.baseline or 0)
+    peer_runs = fastest.baseline_runs or fastest.runs
+    return dataclasses.replace(
+        ours,
+        baseline=fastest.baseline,
+        baseline_title=fastest.baseline_title,
+        baseline_runs=None if peer_runs == ours.runs else peer_runs,
+    )
 
 
 def render_sections(scenarios: dict[str, dict[str, Result]]) -> dict[str, str]:

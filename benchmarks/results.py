@@ -21,6 +21,8 @@ class Result:
     baseline: float | None = None
     baseline_title: str = ""
     runs: int
+    baseline_runs: int | None = None
+    """Set if it differs from ``runs``."""
     scale: float
     version: str
     machine: str

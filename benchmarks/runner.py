@@ -30,9 +30,20 @@ def print_row(row: Row, result: Result) -> None:
 
 
 def run_rows(
-    scenario: Scenario, rows: Sequence[Row], context: Context, output: Path, *, runs: int, version: str, machine: str
+    scenario: Scenario,
+    rows: Sequence[Row],
+    context: Context,
+    output: Path,
+    *,
+    runs: int | None,
+    version: str,
+    machine: str,
 ) -> bool:
-    """Measure ``rows``. Return whether every run finished and, at full scale, every row met its limit."""
+    """Measure ``rows``. Return whether every run finished and, at full scale, every row met its limit.
+
+    ``runs`` overrides the number of runs of every workload.
+    """
+    counts = {name: runs or count for name, count in scenario.run_counts().items()}
     rig = scenario.setup(context)
     samples: dict[str, list[dict[str, float]]] = {}
     failed: set[str] = set()
@@ -42,7 +53,8 @@ def run_rows(
         related = dict.fromkeys(
             name for other in rows if set(other.workloads) & set(row.workloads) for name in other.workloads
         )
-        for name in [name for name in related if name not in samples] * runs:
+        pending = [name for name in related if name not in samples]
+        for name in [name for turn in range(max(counts.values())) for name in pending if turn < counts[name]]:
             if name not in failed and (sample := run_once(name, partial(scenario.workloads[name], rig))):
                 samples.setdefault(name, []).append(sample)
             else:
@@ -51,13 +63,15 @@ def run_rows(
             print(f"{row.name}: FAILED, so its saved result is unchanged", flush=True)
             continue
         figures = {name: medians(samples[name]) for name in row.workloads}
+        own_runs, baseline_runs = counts[row.workload], counts[row.baseline or row.workload]
         result = Result(
             title=row.title,
             format=row.format,
             value=figures[row.workload][row.figure],
             baseline=figures[row.baseline][row.baseline_figure or row.figure] if row.baseline else None,
             baseline_title=row.baseline_title,
-            runs=runs,
+            runs=own_runs,
+            baseline_runs=None if baseline_runs == own_runs else baseline_runs,
             scale=context.scale,
             version=version,
             machine=machine,

@@ -41,6 +41,8 @@ class Row:
     at_most: float | None = None
     target: float | None = None
     """A goal beyond the limit. Missing it does not fail the run."""
+    runs: int | None = None
+    """Set if it differs from the scenario's. A workload runs as often as the most demanding of its rows requires."""
 
     @property
     def workloads(self) -> list[str]:
@@ -112,6 +114,14 @@ class Scenario:
     workloads: Mapping[str, Callable[[Any], Figures]]
     setup: Callable[[Context], Any] = lambda context: context
     runs: int = 3
+
+    def run_counts(self) -> dict[str, int]:
+        """Return how often each workload runs."""
+        counts: dict[str, int] = {}
+        for row in self.rows:
+            for name in row.workloads:
+                counts[name] = max(counts.get(name, 0), row.runs or self.runs)
+        return counts
 
 
 def scenario_names() -> list[str]:

@@ -84,11 +84,11 @@ ROWS = (
     row("short_rate", "The same with a rate limit instead", "short", limit="bucket", at_least=0.8, target=0.95),
     Row("dbos", "The same with the concurrency limit", "short", "concurrency_rate",
         baseline="dbos", baseline_title="DBOS", baseline_figure="rate", at_least=1, target=5),
-    row("four_workers", "Jobs of 5 to 50 ms, four workers", "four_workers", at_least=0.7, target=0.9),
-    row("sync", "No-op sync jobs", "sync", at_least=0.7, target=0.9),
-    row("async", "No-op async jobs", "async", at_least=0.4, target=0.7),
+    row("four_workers", "Jobs of 5 to 50 ms, four workers", "four_workers", at_least=0.7, target=0.9, runs=3),
+    row("sync", "No-op sync jobs", "sync", at_least=0.7, target=0.9, runs=3),
+    row("async", "No-op async jobs", "async", at_least=0.4, target=0.7, runs=3),
     row("server_cpu", "Server CPU per no-op sync job", "sync", "server_cpu_us", format="{:,.0f} µs",
-        at_most=2, target=1.25),
+        at_most=2, target=1.25, runs=3),
     row("status", "Reading `status` with 10,000 due jobs", "status", "seconds", format="{:.2f} s",
         at_most=1.5, target=1.1),
 )
@@ -105,4 +105,5 @@ SCENARIO = Scenario(
         "status": status,
     },
     setup=Rig,
+    runs=1,
 )

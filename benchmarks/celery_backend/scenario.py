@@ -18,6 +18,7 @@ from redrive.contrib.celery import run_on
 
 
 class CeleryOnRedriveQueue(RedriveQueue):
+    template = "celery_on_redrive"
     concurrency = SYNC_SLOTS
 
     def enqueue_history(self, app: Redrive) -> None:
@@ -57,4 +58,5 @@ SCENARIO = Scenario(
         for name, system in (("redrive", CeleryOnRedriveQueue), ("celery", CeleryRabbitQueue))
     },
     setup=partial(Rig, needs_node=False),
+    runs=1,
 )

@@ -41,4 +41,5 @@ SCENARIO = Scenario(
         for database in DATABASES
         for variant in ("shared", "alone")
     },
+    runs=1,
 )

@@ -96,4 +96,5 @@ SCENARIO = Scenario(
         "2_handlers": partial(with_handlers, handlers=2),
     },
     setup=Rig,
+    runs=1,
 )

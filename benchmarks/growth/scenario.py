@@ -99,6 +99,7 @@ SCENARIO = Scenario(
             baseline="no_snapshot",
             baseline_title="No snapshot",
             at_least=0.7,
+            runs=1,
         ),
         Row(
             "memory",

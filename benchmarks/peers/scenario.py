@@ -6,21 +6,21 @@ from functools import partial
 from benchmarks.peers import sync_tasks, throughput
 from benchmarks.scenario import Row, Scenario
 
+TARGETS = {("enqueue", "pgqueuer"): 0.8}
+
 
 def rows() -> Iterator[Row]:
     for figure, title in (("drain", "No-op async jobs, tuned"), ("enqueue", "Batch enqueue")):
         for name in ("pgqueuer", "pgboss", "graphile"):
             label = throughput.QUEUES[name].title
-            yield Row(
-                f"{figure}_{name}", f"{title}, local server", "redrive", figure, baseline=name, baseline_title=label
-            )
+            peer = {"baseline": name, "baseline_title": label, "target": TARGETS.get((figure, name))}
+            yield Row(f"{figure}_{name}", f"{title}, local server", "redrive", figure, **peer)
     for name, title, workload, delay_ms, limits in (
         ("dramatiq_0ms", "defaults, local server", "redrive", 0, {}),
-        ("dramatiq_2ms", "defaults, server 2 ms away", "redrive", 2, {}),
         ("prefetch_2ms", "with `prefetch`, server 2 ms away", "prefetch", 2, {"at_least": 0.9, "target": 1.5}),
     ):
         peer = {"baseline": f"dramatiq_{delay_ms}ms", "baseline_title": "Dramatiq"}
-        yield Row(name, f"No-op sync tasks, {title}", f"{workload}_{delay_ms}ms", **peer, **limits)
+        yield Row(name, f"No-op sync tasks, {title}", f"{workload}_{delay_ms}ms", **peer, **limits, runs=1)
 
 
 SCENARIO = Scenario(

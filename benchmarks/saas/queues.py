@@ -90,6 +90,8 @@ class Queue(ABC):
 class PostgresQueue(Queue):
     """A queue in a database of its own."""
 
+    template: str
+    """The name of the database that ``install`` fills. A subclass that changes its contents needs another name."""
     unfinished_query: str
 
     @abstractmethod
@@ -97,7 +99,7 @@ class PostgresQueue(Queue):
         """Fill the template from which each run's database is copied."""
 
     def create(self) -> str:
-        template = self.rig.context.template(type(self).__name__.lower(), self.install)
+        template = self.rig.context.template(self.template, self.install)
         return self.stack.enter_context(self.rig.context.database(template))
 
     def connect(self) -> psycopg.Connection[Any]:
@@ -123,6 +125,7 @@ class PostgresQueue(Queue):
 
 
 class RedriveQueue(PostgresQueue):
+    template = "redrive"
     unfinished_query = "SELECT 1 FROM redrive.delivery_state WHERE disposition <> 2"
     app_name = "app"
 
@@ -163,6 +166,7 @@ class RedriveSyncQueue(RedriveQueue):
 
 
 class RedriveSensitiveQueue(RedriveQueue):
+    template = "redrive_sensitive"
     app_name = "sensitive_app"
 
     @cached_property
@@ -179,6 +183,7 @@ class RedrivePrefetchQueue(RedriveSyncQueue):
 
 
 class ProcrastinateQueue(PostgresQueue):
+    template = "procrastinate"
     unfinished_query = "SELECT 1 FROM procrastinate_jobs WHERE status <> 'succeeded'"
 
     def _open_app(self, url: str) -> Any:
@@ -215,6 +220,7 @@ class PollingProcrastinateQueue(ProcrastinateQueue):
 
 
 class PgQueuerQueue(PostgresQueue):
+    template = "pgqueuer"
     unfinished_query = "SELECT 1 FROM pgqueuer"
 
     @cached_property
@@ -244,6 +250,7 @@ class PgQueuerQueue(PostgresQueue):
 
 
 class DbosQueue(PostgresQueue):
+    template = "dbos"
     unfinished_query = "SELECT 1 FROM dbos.workflow_status WHERE status <> 'SUCCESS'"
     concurrency = SYNC_SLOTS
 
@@ -266,6 +273,7 @@ class DbosQueue(PostgresQueue):
 
 
 class GraphileQueue(PostgresQueue):
+    template = "graphile"
     unfinished_query = "SELECT 1 FROM graphile_worker.jobs"
 
     def install(self, url: str) -> None:

@@ -82,7 +82,6 @@ BLOCKED_TENANTS = {
     "paused": "paused tenants",
     "limited": "tenants over a rate limit",
 }
-ASYNC_PEERS = {"pgqueuer": "PgQueuer", "graphile": "graphile-worker"}
 
 # fmt: off
 ROWS = (
@@ -93,20 +92,21 @@ ROWS = (
         baseline="jobs_dramatiq", baseline_title="Dramatiq"),
     Row("jobs_sensitive", "Jobs of 5 to 50 ms with `sensitive=True`", "jobs_sensitive",
         baseline="jobs", baseline_title="Plain jobs", target=0.9),
-    Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.8),
+    Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.8, runs=3),
     Row("occupancy_prefetch", "The same, with `prefetch`", "jobs_prefetch", "occupancy", PERCENT,
-        at_least=0.88, target=0.97),
+        at_least=0.88, target=0.97, runs=3),
     *(Row(f"longer_jobs_{peer}", "Jobs of 50 to 500 ms, 16 at a time", "longer_jobs",
           baseline=f"longer_jobs_{peer}", baseline_title=title)
       for peer, (title, _) in JOB_PEERS.items()),
     Row("limit_pages", "Page reads per job with a limit on an idle tenant", "jobs", "page_reads", COUNT,
         baseline="jobs_without_limit", baseline_title="No limit", at_most=1.5, target=1.1),
     Row("https_burst", "First HTTPS webhook to each of 2,000 endpoints", "https_burst",
-        baseline="https_burst_graphile", baseline_title="graphile-worker", at_least=0.8, target=1.5),
+        baseline="https_burst_graphile", baseline_title="graphile-worker", at_least=0.8, target=1.5, runs=3),
     Row("https_memory", "Peak worker memory in that burst", "https_burst", "memory_mb", "{:,.0f} MB",
         baseline="https_burst_graphile", baseline_title="graphile-worker"),
     Row("https_cpu", "Worker CPU per HTTPS webhook, one every 5 s to each of 2,000 endpoints", "https_steady", "cpu_us",
-        MICROSECONDS, baseline="https_steady_graphile", baseline_title="graphile-worker", at_most=1, target=0.5),
+        MICROSECONDS, baseline="https_steady_graphile", baseline_title="graphile-worker", at_most=1, target=0.5,
+        runs=3),
     Row("https_handshakes", "TLS handshakes per webhook in that traffic, after each endpoint's first three",
         "https_steady", "handshakes", "{:.3f}", at_most=0.1, target=0.02),
     *(Row(f"beside_{cause}", f"Page reads per healthy webhook beside 300 {tenants}", cause, "page_reads", COUNT,
@@ -116,14 +116,15 @@ ROWS = (
         baseline="drain_dramatiq", baseline_title="Dramatiq"),
     Row("drain_prefetch", "The same, with `prefetch`", "drain_prefetch",
         baseline="drain_dramatiq", baseline_title="Dramatiq"),
-    *(Row(f"drain_{peer}", "No-op async jobs, 100 at a time", "drain",
-          baseline=f"drain_{peer}", baseline_title=title)
-      for peer, title in ASYNC_PEERS.items()),
+    Row("drain_pgqueuer", "No-op async jobs, 100 at a time", "drain",
+        baseline="drain_pgqueuer", baseline_title="PgQueuer", target=2, runs=3),
+    Row("drain_graphile", "No-op async jobs, 100 at a time", "drain",
+        baseline="drain_graphile", baseline_title="graphile-worker", runs=3),
     *(Row(option, f"Jobs that share one {option}", option,
-          baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3)
+          baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3, runs=3)
       for option in ("sequence", "lock")),
     Row("sequence_graphile", "Jobs that share one sequence", "sequence",
-        baseline="lock_graphile", baseline_title="graphile-worker"),
+        baseline="lock_graphile", baseline_title="graphile-worker", target=1, runs=3),
     Row("pickup_overlap", "Median pickup after overlapping transactions", "overlap", "p50_ms", MILLISECONDS,
         baseline="overlap_procrastinate", baseline_title="Procrastinate", at_most=1.5, target=0.9),
     Row("pickup_pooler", "Median pickup behind pgbouncer, with a direct connection for LISTEN", "pooler_listen",
@@ -131,16 +132,17 @@ ROWS = (
     Row("round_trips", "Most round trips per enqueue, publish or batch in your transaction, with options",
         "round_trips", "most", COUNT, at_most=2, target=1),
     *(Row(name, f"Start Python, import and enqueue one job with {argument} argument", name, "redrive_s", "{:.2f} s",
-          baseline=name, baseline_title="Celery", baseline_figure="celery_s", at_most=limit, target=0.8)
+          baseline=name, baseline_title="Celery", baseline_figure="celery_s", at_most=limit, target=0.8, runs=3)
       for name, argument, limit in (("cold_start", "an integer", 1.2), ("cold_start_list", "a list", 1.33))),
     Row("idle_cpu", "An idle worker's CPU time per minute", "idle", "redrive_cpu_ms", "{:,.0f} ms",
-        baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1),
+        baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1,
+        runs=3),
     Row("idle_batches", "An idle worker's reads of ledger pages per minute with 300 open batches", "idle",
         "batches_300_table_reads", COUNT, baseline="idle", baseline_title="30 open batches",
-        baseline_figure="batches_30_table_reads", at_most=1.2, target=1),
+        baseline_figure="batches_30_table_reads", at_most=1.2, target=1, runs=3),
     Row("server_cpu_one_worker", "Server CPU per job at 100 single enqueues per second, 1 worker, 1 handler",
         "steady_one_worker", "server_cpu_us", MICROSECONDS,
-        baseline="steady_one_worker_pgqueuer", baseline_title="PgQueuer"),
+        baseline="steady_one_worker_pgqueuer", baseline_title="PgQueuer", target=1.2, runs=3),
     Row("server_cpu", "Server CPU per job at 100 single enqueues per second, 4 workers, 50 handlers", "steady",
         "server_cpu_us", MICROSECONDS, baseline="steady_pgqueuer", baseline_title="PgQueuer", at_most=1.25, target=0.4),
     Row("job_bytes", "Disk per finished job", "storage", "disk_bytes", BYTES, at_most=1050, target=700),
@@ -149,4 +151,4 @@ ROWS = (
 )
 # fmt: on
 
-SCENARIO = Scenario(rows=ROWS, workloads=WORKLOADS, setup=Rig)
+SCENARIO = Scenario(rows=ROWS, workloads=WORKLOADS, setup=Rig, runs=1)

@@ -58,6 +58,8 @@ class WebhookQueue(PostgresQueue):
 
 
 class RedriveSender(WebhookQueue, RedriveQueue):
+    template = "redrive_endpoints"
+
     def install(self, url: str) -> None:
         with application(url, self.receiver_port) as app:
             app.init()
@@ -73,6 +75,8 @@ class RedriveSender(WebhookQueue, RedriveQueue):
 
 
 class GraphileSender(WebhookQueue, GraphileQueue):
+    template = "graphile_endpoints"
+
     def install(self, url: str) -> None:
         super().install(url)
         with psycopg.connect(url) as connection:

@@ -1,4 +1,4 @@
-"""Enqueues and drains jobs that do nothing. It uses only the public API, so it also runs on earlier releases."""
+"""Enqueues and drains jobs that do nothing."""
 
 import time
 from collections.abc import Iterable
@@ -37,15 +37,14 @@ def query(app: Redrive, statement: str) -> list[Any]:
     )
 
 
-def drain_rate(app: Redrive, count: int, *, succeeds: bool = True) -> float:
-    """Attempt ``count`` new jobs once each. Return the jobs per second, from the first lease to the last outcome."""
-    ((last_seq,),) = query(app, "SELECT coalesce(max(seq), 0) FROM redrive.attempt")
+def drain_rate(app: Redrive, count: int) -> float:
+    """Run a new ledger's ``count`` jobs. Return the jobs per second, from the first lease to the last outcome."""
     app.run(burst=True)
     ((attempts, successes, duration_us),) = query(
         app,
         "SELECT count(*), count(*) FILTER (WHERE outcome = 'delivered'), max(ended_at) - min(started_at)"
-        f" FROM redrive.attempt WHERE seq > {last_seq}",
+        " FROM redrive.attempt",
     )
-    if (attempts, successes) != (count, count if succeeds else 0):
+    if (attempts, successes) != (count, count):
         raise RunFailed(f"{count} jobs had {attempts} attempts and {successes} successes")
     return count / duration_us * 1e6

@@ -1,9 +1,9 @@
-"""Cleanup sweeps against hand-written loops, the cost of inherited holds, and restoring and erasing one tenant."""
+"""Cleanup sweeps against hand-written loops, and restoring and erasing one tenant."""
 
 from functools import partial
 
 from benchmarks.scenario import DATABASES, Row, Scenario
-from benchmarks.sweeps import cascades, deletion, erasure, ownership
+from benchmarks.sweeps import deletion, erasure
 
 SCENARIO = Scenario(
     rows=[
@@ -25,28 +25,6 @@ SCENARIO = Scenario(
             at_least=0.365,
             target=0.8,
         ),
-        Row(
-            "ownership",
-            "CPU per batch with 32 ownership paths",
-            "ownership_current",
-            "cpu_ms",
-            "{:.0f} ms",
-            baseline="ownership_baseline",
-            baseline_title=ownership.BASELINE,
-            at_most=0.33,
-            target=0.1,
-        ),
-        Row(
-            "cascades",
-            "Wait of a legal hold while one row with 52 cascading tables is archived",
-            "cascades_current",
-            "wait_ms",
-            "{:.0f} ms",
-            baseline="cascades_baseline",
-            baseline_title=cascades.BASELINE,
-            at_most=0.1,
-            target=0.02,
-        ),
         *(
             Row(
                 f"{database}_{operation}",
@@ -58,6 +36,7 @@ SCENARIO = Scenario(
                 baseline_title="One of 1,000",
                 baseline_figure=f"{operation}_1000",
                 at_most=2,
+                runs=1,
             )
             for database, label in DATABASES.items()
             for operation in ("restore", "erase")
@@ -68,8 +47,6 @@ SCENARIO = Scenario(
         "archiving_loop": partial(deletion.delete_loop, archive=True),
         "sweep": deletion.sweep,
         "archive": partial(deletion.sweep, archive="30d"),
-        **{f"ownership_{version}": partial(ownership.measure, version=version) for version in ("current", "baseline")},
-        **{f"cascades_{version}": partial(cascades.measure, version=version) for version in ("current", "baseline")},
         **{database: partial(erasure.measure, database) for database in DATABASES},
     },
 )

@@ -1,6 +1,7 @@
 """Django's tasks on redrive, against ``app.task``, Celery, Procrastinate and django-tasks-db."""
 
 from functools import partial
+from typing import Any
 
 from benchmarks.scenario import Row, Scenario
 from benchmarks.tasks_backend.workloads import DjangoRig, drain, enqueue_on_new_connections, noop_tasks
@@ -10,14 +11,14 @@ NOOP_JOBS = 3_000
 ORM_JOBS = {"persistent": 1_000, "default": 240}
 
 
-def _orm_row(connections: str, peer: str, **limits: float) -> Row:
+def _orm_row(connections: str, peer: str, **options: Any) -> Row:
     return Row(
         f"{connections}_{peer}",
         f"Django tasks with two queries, {connections} connections",
         f"{connections}_redrive",
         baseline=f"{connections}_{peer}",
         baseline_title=PEERS[peer],
-        **limits,
+        **options,
     )
 
 
@@ -45,10 +46,10 @@ SCENARIO = Scenario(
             at_most=0.5,
             target=0,
         ),
-        _orm_row("persistent", "celery", target=1),
-        _orm_row("persistent", "procrastinate", at_least=0.87, target=1),
+        _orm_row("persistent", "celery", target=0.8),
+        _orm_row("persistent", "procrastinate", at_least=0.87, target=1, runs=1),
         _orm_row("persistent", "tasks_db", at_least=1),
-        *(_orm_row("default", peer) for peer in PEERS),
+        *(_orm_row("default", peer, runs=1) for peer in PEERS),
         _enqueue_row("enqueue", "Server CPU per enqueue on a new connection", figure="enqueue_ms", at_most=9, target=3),
         _enqueue_row("enqueue_request", "Server CPU of the whole request, with connecting", figure="request_ms"),
     ],

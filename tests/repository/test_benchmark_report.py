@@ -61,6 +61,26 @@ def test_partial_rerun_updates_only_its_rows_and_the_report_names_both_versions(
     assert not any(text in page for text in ("stale", "55", "777"))
 
 
+def test_workload_runs_as_often_as_its_most_demanding_row_and_the_report_gives_each_count(tmp_path: Path) -> None:
+    calls: list[str] = []
+
+    def workload(name: str, context: Context) -> Figures:
+        calls.append(name)
+        return {"rate": len(calls)}
+
+    rows = [
+        Row("other", "Other", "ours", baseline="other", baseline_title="A"),
+        Row("peer", "Peer", "ours", baseline="peer", baseline_title="B", runs=3),
+    ]
+    scenario = Scenario(rows, {name: partial(workload, name) for name in ("ours", "other", "peer")}, runs=1)
+    context = Context(folder=tmp_path, scale=1, stack=ExitStack())
+    assert run_rows(scenario, rows, context, tmp_path / "demo.json", runs=None, version="v1", machine="a laptop")
+    assert calls == ["ours", "other", "peer", "ours", "peer", "ours", "peer"]
+    page = publish(tmp_path)
+    assert "| Other | 4/s | A: 2/s | 2.00x | 3 and 1 |\n| Peer | 4/s | B: 5/s | 0.80x | 3 |" in page
+    assert "Medians of 3 runs" not in page
+
+
 @pytest.mark.parametrize(("rate", "is_tie"), [(90, False), (92, True), (109, True), (110, False)])
 def test_difference_under_ten_percent_is_published_as_a_tie(tmp_path: Path, rate: int, is_tie: bool) -> None:
     measure(tmp_path, [DRAIN], [("ours", rate), ("peer", 100)] * 3)

@@ -1,6 +1,5 @@
 """Record what batches on PostgreSQL do while new legal holds must wait for them."""
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -14,8 +13,6 @@ from sqlalchemy.engine.interfaces import CacheStats
 class GuardedTransaction:
     """A transaction from its request for the guard until its connection returns to the pool."""
 
-    started_s: float = field(default_factory=time.perf_counter)
-    seconds: float = 0.0
     statements: list[str] = field(default_factory=list)
     compiled: list[str] = field(default_factory=list)
     """The statements that were not in SQLAlchemy's cache."""
@@ -35,7 +32,6 @@ def record_guarded_transactions() -> Iterator[list[GuardedTransaction]]:
 
     def on_checkin(connection: object, _record: object) -> None:
         if transaction := running.pop(connection, None):
-            transaction.seconds = time.perf_counter() - transaction.started_s
             finished.append(transaction)
 
     listeners = [(sa.Engine, "before_cursor_execute", on_statement), (sa.Pool, "checkin", on_checkin)]
