@@ -93,8 +93,19 @@ WHERE batch = $1::bigint
 DELETE FROM {schema}.batch
 WHERE batch = $1::bigint AND NOT EXISTS (SELECT 1 FROM {schema}.batch_member WHERE batch = $1::bigint)
 
--- name: erase_destinations_find
-SELECT destination_id, name, credential FROM {schema}.destination WHERE tenant = $1::text
+-- name: erase_destination_next
+-- $2 after this name
+SELECT destination_id, name, credential FROM {schema}.destination
+WHERE (tenant, name) > ($1::text, $2::text) AND tenant <= $1::text
+ORDER BY tenant, name LIMIT 1
+
+-- name: erase_destination_names (postgres)
+-- The concatenation keeps both databases from reading all of the tenant's destinations. $2 JSON array of IDs
+SELECT name FROM {schema}.destination
+WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($2::text::json))) AND tenant || '' = $1::text
+
+-- name: erase_destination_names (sqlite)
+SELECT name FROM destination WHERE destination_id IN (SELECT value FROM json_each(?2)) AND tenant || '' = ?1
 
 -- name: erase_deliveries_next
 -- The row comparison keeps PostgreSQL from walking the primary key. $2 after this seq $3 limit
@@ -141,11 +152,18 @@ SELECT a.target FROM {schema}.audit a
 WHERE a.tenant = $1::text AND a.action = 'redrive.plan'
   AND (SELECT r.redrive FROM {schema}.redrive r WHERE r.redrive_id = a.target) IS NOT NULL
 
+-- name: erase_replay_next
+-- As erase_replays_find. $2 from this entry
+SELECT a.audit, a.target FROM {schema}.audit a
+WHERE (a.tenant, a.audit) >= ($1::text, $2::bigint) AND a.tenant <= $1::text AND a.action = 'redrive.plan'
+  AND (SELECT r.redrive FROM {schema}.redrive r WHERE r.redrive_id = a.target) IS NOT NULL
+ORDER BY a.tenant, a.audit LIMIT 1
+
 -- name: erase_shared_replays
 -- $1 value of audit.tenant $2 after this entry $3 limit
 SELECT a.audit, a.target, (SELECT r.shown FROM {schema}.redrive r WHERE r.redrive_id = a.target) FROM {schema}.audit a
-WHERE a.tenant = $1::text AND a.action = 'redrive.plan' AND a.audit + 0 > $2::bigint
-ORDER BY a.audit + 0 LIMIT $3::bigint
+WHERE (a.tenant, a.audit) > ($1::text, $2::bigint) AND a.tenant <= $1::text AND a.action = 'redrive.plan'
+ORDER BY a.tenant, a.audit LIMIT $3::bigint
 
 -- name: erase_incomplete_plans
 SELECT redrive_id, selection FROM {schema}.redrive WHERE digest = ''

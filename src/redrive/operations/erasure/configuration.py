@@ -12,17 +12,22 @@ from redrive.operations.erasure.remainders import remainder
 from redrive.operations.erasure.state import ErasureState
 
 
-class TenantDestination(NamedTuple):
-    """A row of the ``erase_destinations_find`` statement."""
+class _TenantDestination(NamedTuple):
+    """A row of the ``erase_destination_next`` statement."""
 
     id: str
     name: str
     credential_scope: str | None
 
 
-def find_destinations(tx: Tx, tenant: str) -> list[TenantDestination]:
-    """Return a tenant's destinations, including removed ones."""
-    return sorted(map(TenantDestination._make, tx.rows(sql("erase_destinations_find"), (tenant,))))
+def _next_destination(tx: Tx, erasure: ErasureState) -> _TenantDestination | None:
+    """Advance to the tenant's next destination, which may be a removed one."""
+    rows = tx.rows(sql("erase_destination_next"), (erasure.tenant, erasure.name_cursor))
+    if not rows:
+        return None
+    destination = _TenantDestination._make(rows[0])
+    erasure.name_cursor = destination.name
+    return destination
 
 
 class TenantToken(NamedTuple):
@@ -64,7 +69,7 @@ def erase_tokens(tx: Tx, now: int, erasure: ErasureState) -> bool:
 
 def stop_destinations(tx: Tx, now: int, erasure: ErasureState) -> bool:
     """Remove one destination, which stops its fan-out and deletes its secrets."""
-    for destination in find_destinations(tx, erasure.tenant):
+    while destination := _next_destination(tx, erasure):
         if destinations.REMOVED_SUFFIX not in destination.name and (row := destinations.find(tx, destination.id)):
             destinations.remove(tx, now, row, "tenant erased")
             return True
@@ -72,18 +77,15 @@ def stop_destinations(tx: Tx, now: int, erasure: ErasureState) -> bool:
 
 
 def erase_destinations(tx: Tx, now: int, erasure: ErasureState) -> bool:
-    """Delete one destination. The cursor counts those that must stay because they still have deliveries."""
-    candidates = find_destinations(tx, erasure.tenant)[erasure.cursor :]
-    if not candidates:
+    """Delete one destination, unless it still has deliveries."""
+    destination = _next_destination(tx, erasure)
+    if destination is None:
         return False
-    destination = candidates[0]
     if destination.credential_scope:
         _report_limit(tx, erasure, Gate(GateKind.CREDENTIAL, destination.credential_scope))
     if delete_destination(tx, now, destination.id):
         erasure.count("destinations", 1)
-    else:
-        erasure.cursor += 1
-    return len(candidates) > 1
+    return True
 
 
 def erase_limits(tx: Tx, now: int, erasure: ErasureState) -> bool:

@@ -4,7 +4,6 @@ A shared replay continues, and skips the tenant's items as it does after ledger 
 """
 
 import json
-from collections.abc import Sequence
 from typing import Any, Final
 
 from redrive.ledger.integrity.audit_redaction import ERASED
@@ -13,7 +12,6 @@ from redrive.ledger.tables.audit_tenants import SEVERAL_TENANTS
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.replay_plans import lock_replay
 from redrive.ledger.tx import Tx
-from redrive.operations.erasure.configuration import TenantDestination, find_destinations
 from redrive.operations.erasure.remainders import remainder
 from redrive.operations.erasure.state import ErasureState
 
@@ -22,17 +20,25 @@ _PREVIEWS_PER_TRANSACTION: Final = 50
 
 def find_replays(tx: Tx, tenant: str) -> list[str]:
     """Return the IDs of the replays of only this tenant, including plans that were never completed."""
-    incomplete = tx.rows(sql("erase_incomplete_plans"))
-    replay_ids = [replay_id for replay_id, selection in incomplete if json.loads(selection).get("tenant") == tenant]
-    return sorted(replay_ids + [replay_id for (replay_id,) in tx.rows(sql("erase_replays_find"), (tenant,))])
+    return _incomplete_plans(tx, tenant) + [replay_id for (replay_id,) in tx.rows(sql("erase_replays_find"), (tenant,))]
+
+
+def _incomplete_plans(tx: Tx, tenant: str) -> list[str]:
+    plans = tx.rows(sql("erase_incomplete_plans"))
+    return [replay_id for replay_id, selection in plans if json.loads(selection).get("tenant") == tenant]
 
 
 def erase_replays(tx: Tx, now: int, erasure: ErasureState) -> bool:
     """Delete part of one replay. Replays stay while the tenant has deliveries, which may refer to them."""
-    replay_ids = find_replays(tx, erasure.tenant)
-    if not replay_ids or tx.rows(sql("erase_deliveries_next"), (erasure.tenant, 0, 1)):
+    if tx.rows(sql("erase_deliveries_next"), (erasure.tenant, 0, 1)):
         return False
-    for (number,) in tx.rows(sql("erase_replay_end"), (replay_ids[0], now)):
+    if rows := tx.rows(sql("erase_replay_next"), (erasure.tenant, erasure.cursor)):
+        erasure.cursor, replay_id = rows[0]
+    elif plans := _incomplete_plans(tx, erasure.tenant):
+        replay_id = plans[0]
+    else:
+        return False
+    for (number,) in tx.rows(sql("erase_replay_end"), (replay_id, now)):
         tx.post(sql("erase_replay_items_skip"), (number,))
         tx.post(sql("purge_replay_items"), (number, erasure.chunk))
         erasure.count("replays", tx.run(sql("purge_replay"), (number,)))
@@ -42,20 +48,20 @@ def erase_replays(tx: Tx, now: int, erasure: ErasureState) -> bool:
 def redact_shared_replays(tx: Tx, now: int, erasure: ErasureState) -> bool:
     """Remove the tenant and its destinations from the stored previews of shared replays."""
     rows = tx.rows(sql("erase_shared_replays"), (SEVERAL_TENANTS, erasure.cursor, _PREVIEWS_PER_TRANSACTION))
-    destinations = find_destinations(tx, erasure.tenant) if rows else []
     for entry, replay_id, stored_preview in rows:
         erasure.cursor, preview = entry, json.loads(stored_preview or "{}")
-        if _redact_preview(preview, erasure.tenant, destinations) != preview:
+        if _redact_preview(tx, preview, erasure.tenant) != preview:
             replay = lock_replay(tx, replay_id)
-            redacted = _redact_preview(replay.shown, erasure.tenant, destinations)
+            redacted = _redact_preview(tx, replay.shown, erasure.tenant)
             tx.post(sql("erase_replay_preview"), (replay.number, json.dumps(redacted)))
             erasure.leave(remainder("shared_replay", name=replay_id))
     return len(rows) == _PREVIEWS_PER_TRANSACTION
 
 
-def _redact_preview(preview: dict[str, Any], tenant: str, destinations: Sequence[TenantDestination]) -> dict[str, Any]:
-    planned_ids = {group["destination"] for group in preview.get("groups", ())}
-    names = {row.name.partition(REMOVED_SUFFIX)[0] for row in destinations if row.id in planned_ids}
+def _redact_preview(tx: Tx, preview: dict[str, Any], tenant: str) -> dict[str, Any]:
+    planned_ids = list({group["destination"] for group in preview.get("groups", ())})
+    rows = tx.rows(sql("erase_destination_names"), (tenant, json.dumps(planned_ids)))
+    names = {name.partition(REMOVED_SUFFIX)[0] for (name,) in rows}
     labels = names | {f"{name} of tenant {tenant}" for name in names}
     redacted = {
         # The placeholder keeps the replay hidden from a user who is restricted to the remaining tenants.

@@ -27,6 +27,8 @@ class ErasureState:
     step: str
     cursor: int = 0
     """The step's position, if it needs one."""
+    name_cursor: str = ""
+    """The position of a step that goes by name."""
     passes: int = 0
     """Number of completed passes through the steps."""
     obstacle: str | None = None
