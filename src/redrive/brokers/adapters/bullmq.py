@@ -29,6 +29,8 @@ from redrive.brokers.broker import (
 from redrive.brokers.settings import QueueSettings
 from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
+from redrive.domain.payload import canonical_json
+from redrive.errors import InvalidInput
 
 _SKEW_MS: Final = 60_000
 """The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
@@ -176,8 +178,8 @@ class BullMqAdapter:
                     if not await self._client.exists(self._key(job.id)):
                         return await self._retry_job(message, status)
                     return NO_OP
-        except BrokerError as error:
-            return self._failures.outcome(error, written=written)
+        except (BrokerError, RecursionError) as error:  # the client parses the job's data and options before it writes
+            return self._failures.outcome(error, written=written) if isinstance(error, BrokerError) else INVALID
         return DELIVERED
 
     def _job_keys(self, job_id: str, suffixes: Sequence[str]) -> list[str]:
@@ -295,6 +297,8 @@ def _kept_options(stored: str | None) -> dict[str, Any]:
     """Return the :data:`_KEPT_OPTIONS` that are set in a job's stored options."""
     try:
         options = json.loads(stored or "{}")
-        return {name: options[name] for name in _KEPT_OPTIONS if options.get(name) is not None}
-    except ValueError, AttributeError:
+        kept = {name: options[name] for name in _KEPT_OPTIONS if options.get(name) is not None}
+        canonical_json(kept)  # refuses values that no BullMQ client writes, such as deeply nested ones
+    except ValueError, AttributeError, RecursionError, InvalidInput:
         return {}
+    return kept

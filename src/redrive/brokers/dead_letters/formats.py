@@ -13,7 +13,7 @@ from redrive.domain.message import QueueMessage, encode, published_id
 from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.domain.task_identity import unwrap_celery_task
-from redrive.errors import InvalidInput, PayloadTooLarge
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
 
 MAX_BODY: Final = 16 * 2**20
@@ -84,9 +84,27 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
 
     Without ``topology``, the message keeps the origin that its adapter gave it.
     """
+    if (size := len(received.message.body)) > MAX_BODY:
+        raise PayloadTooLarge(f"{name_message(kind, received)} has {size:,} bytes, and the import limit is 16 MiB")
+    try:
+        return _read(kind, received, topology)
+    except (InvalidInput, RecursionError) as error:
+        problem = error.message if isinstance(error, InvalidInput) else "it is nested too deeply"
+        raise PayloadInvalid(f"{name_message(kind, received)} cannot be stored: {problem}") from None
+
+
+def name_message(kind: str, received: ReceivedMessage) -> str:
+    """Describe a message so that an operator can find it in the broker. A RabbitMQ message need not have an ID."""
     message = received.message
-    if len(message.body) > MAX_BODY:
-        raise PayloadTooLarge(f"a message of {len(message.body):,} bytes exceeds the import limit of 16 MiB")
+    if message_id := to_label(received.id):
+        return f"{'job' if kind == 'bullmq' else 'message'} {message_id}"
+    if "task" in message.headers and (task_id := to_label(message.headers.get("id"))):
+        return f"task {task_id}"
+    return f"the message without an ID whose body has the SHA-256 {_sha256(message.body)}"
+
+
+def _read(kind: str, received: ReceivedMessage, topology: Topology | None) -> BrokerDeadLetter:
+    message = received.message
     origin, origin_caveat = dict(message.origin or {}), None
     moved_by_sqs = "DeadLetterQueueSourceArn" in received.attributes
     if topology is not None and kind != "bullmq" and not moved_by_sqs:

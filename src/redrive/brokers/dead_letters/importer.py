@@ -107,23 +107,35 @@ class Importer:
 
     async def _import_batch(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
         """Store and acknowledge the valid messages, then stop the import if any message was invalid."""
-        dead_letters, to_ack, problem = [], [], None
+        readable, problems = [], []
         for received in batch:
             try:
-                dead_letters.append(formats.read(self._source.queue.kind, received, topology))
+                readable.append((received, formats.read(self._source.queue.kind, received, topology)))
             except InvalidInput as error:
-                problem = error
-            else:
-                to_ack.append(received)
+                problems.append(error)
+        await self._broker.ack(await self._store_each(readable, problems))
+        if problems:
+            await self._stop(problems[0])
+
+    async def _store_each(
+        self, batch: Sequence[tuple[ReceivedMessage, formats.BrokerDeadLetter]], problems: list[InvalidInput]
+    ) -> list[ReceivedMessage]:
+        """Store messages and return them. Halve a batch that fails, to add the messages at fault to ``problems``."""
         try:
-            self.counts.update(await self._commit(dead_letters))
+            self.counts.update(await self._commit([dead_letter for _, dead_letter in batch]))
         except LedgerCopied:  # no message is at fault, so the import is not marked as stopped
             raise
         except Exception as error:
-            await self._stop(error)
-        await self._broker.ack(to_ack)
-        if problem is not None:
-            await self._stop(problem)
+            if middle := len(batch) // 2:
+                stored = await self._store_each(batch[:middle], problems)
+                return stored + await self._store_each(batch[middle:], problems)
+            if batch:  # an empty batch follows an unreadable message, which is already a problem
+                name = formats.name_message(self._source.queue.kind, batch[0][0])
+                reason = error.message if isinstance(error, RedriveError) else type(error).__name__
+                problems.append(problem := InvalidInput(f"{name} cannot be stored: {reason}"))
+                problem.__cause__ = error
+            return []
+        return [received for received, _ in batch]
 
     async def _commit(self, dead_letters: Sequence[formats.BrokerDeadLetter]) -> Counter[str]:
         """Store a batch, holding on to its messages for as long as the ledger fails."""
@@ -143,14 +155,13 @@ class Importer:
                 dead_letters = [replace(dead_letter, redelivered=True) for dead_letter in dead_letters]
                 await asyncio.sleep(failures.record_failure(error))
 
-    async def _stop(self, error: Exception) -> NoReturn:
+    async def _stop(self, error: InvalidInput) -> NoReturn:
         """Mark the import as stopped in the ledger, and raise :class:`Conflict`.
 
         Otherwise workers would keep receiving the message that caused ``error``. They resume once an operator has
         completed an import.
         """
-        name = self._source.queue.name
-        reason = error.message if isinstance(error, RedriveError) else type(error).__name__
+        name, reason = self._source.queue.name, error.message
 
         def operation(tx: Tx, now: int) -> None:
             self._update_queues(tx, "foreign_queue_stop", reason)
