@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from redrive.domain.units import SECOND
 from redrive.tuning.doctor.cells import parse_time
-from redrive.tuning.doctor.entry import check_count
+from redrive.tuning.doctor.entry import check_count, check_length
 
 Event = tuple[str, dict[str, Any]]
 """An event's location in the file, and its fields."""
@@ -43,6 +43,7 @@ def matching_lines(pattern: re.Pattern[str], text: str) -> Iterator[tuple[str, r
     line_number, offset = 1, 0
     for match in pattern.finditer(text):
         line_number, offset = line_number + text.count("\n", offset, match.start()), match.start()
+        check_length(match.end() - offset, line_number)
         yield f"line {line_number}", match
 
 

@@ -8,6 +8,15 @@ from redrive.errors import InvalidInput
 
 MAX_ENTRIES: Final = 500_000
 """Maximum number of entries per run. Each takes about half a kilobyte of memory."""
+MAX_ENTRY_LENGTH: Final = 4 << 20
+"""Maximum number of characters in one entry."""
+
+
+def check_length(length: int, line: int) -> None:
+    """Raise :class:`InvalidInput` if the entry that starts on ``line`` exceeds :data:`MAX_ENTRY_LENGTH`."""
+    if length > MAX_ENTRY_LENGTH:
+        message = f"line {line}: an entry is larger than {MAX_ENTRY_LENGTH >> 20} MiB"
+        raise InvalidInput(message, param="from", hint="remove the entry, or export the log without payloads")
 
 
 def check_count(entries: int) -> None:

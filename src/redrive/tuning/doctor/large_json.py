@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from redrive.errors import InvalidInput
-from redrive.tuning.doctor.entry import check_count
+from redrive.tuning.doctor.entry import MAX_ENTRY_LENGTH, check_count
 
-WINDOWS: Final = (4 << 10, 128 << 10, 4 << 20)
+WINDOWS: Final = (4 << 10, 128 << 10, MAX_ENTRY_LENGTH)
 """Numbers of characters in which to look for a complete value. The last is the maximum size of one entry."""
 _MAX_TOKEN_LENGTH: Final = len("-Infinity")
 """An error this close to the end of a window may be a token that the window cuts in two."""

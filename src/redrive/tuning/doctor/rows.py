@@ -1,5 +1,6 @@
 """Reads CSV, JSON Lines, a JSON document or a worker's text log, detecting the format and the separator."""
 
+import contextlib
 import csv
 import functools
 import itertools
@@ -14,6 +15,7 @@ from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
 from redrive.tuning.doctor import celery_text, large_json, text_logs
 from redrive.tuning.doctor.cells import is_time, parse_json
+from redrive.tuning.doctor.entry import MAX_ENTRIES, MAX_ENTRY_LENGTH, check_count, check_length
 
 MAX_BYTES: Final = 100 * 1024 * 1024
 """Maximum file size."""
@@ -104,8 +106,9 @@ def read(text: str, known: Collection[str], notes: list[str]) -> Iterator[LogRow
         return _read_csv(text, header, notes)
     if _OBJECT.search(text, 0, _LOG_HEAD):
         return _read_json(text, notes)
+    first_line = text[first_char.start() : first_char.start() + 200].splitlines()[0].rstrip()
     raise _input_error(
-        f"found no header with at least two known columns; the first line is: {text.strip().splitlines()[0][:200]}",
+        f"found no header with at least two known columns; the first line is: {first_line}",
         "map your columns with --column time=NAME --column id=NAME",
     )
 
@@ -127,11 +130,13 @@ class _CsvHeader:
     separator: str
     line: int
     cells: list[str]
+    end: int
+    """Offset of the line break after the header."""
 
 
 def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
     """Guess the CSV header and separator: the earliest of the first lines with the most recognized column names."""
-    first_lines = text.split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES]
+    first_lines = "\n".join(text[:MAX_ENTRY_LENGTH].split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES])
 
     def count_known(cells: Sequence[str]) -> int:
         return len(
@@ -140,22 +145,23 @@ def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
 
     return max(
         (
-            _CsvHeader(count_known(cells), separator, line, cells)
+            _CsvHeader(count_known(cells), separator, line, cells, end)
             for separator in _SEPARATORS
-            for line, cells in _split_rows(first_lines, separator)
+            for line, cells, end in _split_rows(first_lines, separator)
         ),
         key=lambda header: (header.known, -header.line),
+        default=_CsvHeader(0, "", 0, [], 0),
     )
 
 
 def _read_csv(text: str, header: _CsvHeader, notes: list[str]) -> Iterator[LogRow]:
     names = [normalize_name(cell) for cell in header.cells]
-    lines = text.split("\n")
-    min_width = 0
-    for line, cells in _split_rows(lines, header.separator, header.line, len(names)):
+    min_width = skipped_count = 0
+    for line, cells, end in _split_rows(text, header.separator, header.end + 1, header.line, len(names)):
         if cells == header.cells or not "".join(cells).strip():
+            check_count(skipped_count := skipped_count + 1)
             continue
-        if line == len(lines) and len(cells) < min_width:  # too few cells and no trailing newline
+        if end == len(text) and len(cells) < min_width:  # too few cells and no trailing newline
             notes.append(f"line {line} was skipped because it appears to be cut off")
             return
         min_width = min(min_width or len(cells), len(cells))
@@ -163,40 +169,52 @@ def _read_csv(text: str, header: _CsvHeader, notes: list[str]) -> Iterator[LogRo
 
 
 def _split_rows(
-    lines: Sequence[str], separator: str, position: int = 0, width: int = sys.maxsize
-) -> Iterator[tuple[int, list[str]]]:
-    """Yield the rows after line ``position``, each with the number of its last line.
+    text: str, separator: str, offset: int = 0, line: int = 0, width: int = sys.maxsize
+) -> Iterator[tuple[int, list[str], int]]:
+    """Yield the rows from ``offset``, which follows line number ``line``, each with its last line and its end.
 
     A quoted cell may span lines, but many logs do not quote at all. An opening quote is therefore treated as text if it
     is never closed, or if the lines it would enclose are themselves rows of ``width`` cells.
     """
-
-    def new_reader() -> Iterator[list[str]]:
-        return csv.reader(remaining_lines(), delimiter=separator, strict=True)
-
-    def remaining_lines() -> Iterator[str]:
-        nonlocal position
-        while position < len(lines):
-            position += 1
-            yield lines[position - 1] + "\n"
-
+    blank_lines = re.compile(rf"[\s{separator}]*\n")
     old_limit = csv.field_size_limit(MAX_BYTES)
     try:
-        rows = new_reader()
-        while position < len(lines):
-            start = position
-            try:
-                cells = next(rows)
-                spanned_lines = lines[start : min(position, start + _CELL_LINES)]
-                is_single_row = len(spanned_lines) < 2 or not _are_rows(spanned_lines, separator, width)
-            except csv.Error:
-                is_single_row = False
-            if not is_single_row:
-                position, rows = start + 1, new_reader()
-                cells = _split_line(lines[start], separator, width)
-            yield position, cells
+        while offset < len(text):
+            if blanks := blank_lines.match(text, offset):
+                line, offset = line + text.count("\n", offset, blanks.end()), blanks.end()
+                continue
+            cells, end = _read_row(text, offset, line + 1, separator, width)
+            line, offset = line + 1 + text.count("\n", offset, end), end + 1
+            yield line, cells, end
     finally:
         csv.field_size_limit(old_limit)
+
+
+def _read_row(text: str, start: int, line: int, separator: str, width: int) -> tuple[list[str], int]:
+    """Return the cells and the end of the row that starts at offset ``start``, on line number ``line``."""
+    end = first_end = _line_end(text, start)
+    check_length(end - start, line)
+    if text.find('"', start, end) < 0:
+        return text[start:end].split(separator), end
+
+    def pieces() -> Iterator[str]:
+        nonlocal end
+        yield text[start:end] + "\n"
+        while (quote := text.find('"', end)) >= 0:  # the reader asks for more only inside a quoted cell
+            piece_start, end = end + 1, _line_end(text, quote)
+            yield text[piece_start:end] + "\n"
+
+    with contextlib.suppress(csv.Error):
+        cells = next(csv.reader(pieces(), delimiter=separator, strict=True))
+        if end == first_end or not _are_rows(text[start:end].split("\n", _CELL_LINES)[:_CELL_LINES], separator, width):
+            check_length(end - start, line)
+            return cells, end
+    return _split_line(text[start:first_end], separator, width), first_end
+
+
+def _line_end(text: str, offset: int) -> int:
+    end = text.find("\n", offset)
+    return len(text) if end < 0 else end
 
 
 def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
@@ -224,7 +242,7 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
     offset, line, counted_to = _skip_separators(text, 0), 1, 0
     entry_count = invalid_count = 0
     first_error, in_list = "", False
-    while offset < len(text):
+    while offset < len(text) and invalid_count <= MAX_ENTRIES:  # no valid log has more
         line, counted_to = line + text.count("\n", counted_to, offset), offset
         try:
             document, end = large_json.decode(text, offset)
@@ -241,8 +259,8 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
                     yield LogRow(f"entry {entry_count}", item)
                 offset = _skip_separators(text, members.at)
                 continue
-            end = text.find("\n", offset)
-            brace_offset = text.find("{", offset + 1, end if end >= 0 else len(text))
+            end = _line_end(text, offset)
+            brace_offset = text.find("{", offset + 1, end)
             if text[offset] != "{" and brace_offset >= 0:  # some collectors prefix a time or host name
                 offset = brace_offset
                 continue
@@ -251,7 +269,6 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
             first_error = (
                 first_error or f"{prefix}line {line} is not JSON: {text[offset : offset + 60].splitlines()[0]}"
             )
-            end = len(text) if end < 0 else end
         else:
             items = _flatten_objects(document)
             first_items = list(itertools.islice(items, 2))
@@ -264,7 +281,7 @@ def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
                     location = f"entry {number}" if line == 1 else f"{location}, entry {number}"
                 yield LogRow(location, item)
         offset = _skip_separators(text, end)
-    if invalid_count > entry_count:
+    if invalid_count > min(entry_count, MAX_ENTRIES):
         raise _input_error(
             first_error, "use JSON Lines, one JSON document, CSV, or a Celery or Sidekiq log at level INFO"
         )
