@@ -6,6 +6,11 @@ const exactJson = JSON as unknown as {
   parse: (text: string, reviver: (key: string, value: unknown, context: { source: string }) => unknown) => unknown
 }
 const INTEGER = /^-?\d+$/
+/** About the longest string that Node.js can build. Only the ledger knows its own, lower limit. */
+const MAX_JSON_LENGTH = 2 ** 29
+/** JSON of this length is cheap to build, so smaller values are never measured in advance. */
+const SMALL_JSON_LENGTH = 2 ** 18
+const MAX_MEASURED_DEPTH = 100
 
 /** Parse JSON. An integer that a number could round becomes a bigint. */
 export function parseJson(text: string): unknown {
@@ -15,7 +20,14 @@ export function parseJson(text: string): unknown {
 /** Encode an SQL argument, or throw a `TypeError` that names a field which JSON would empty or change. */
 export function encodeJson(argument: unknown, name: string): string {
   const paths = new Map<unknown, string>()
+  let length = 0
   function check(this: Record<string, unknown>, key: string, value: unknown): unknown {
+    if (length <= SMALL_JSON_LENGTH) {
+      length += key.length + (typeof value === 'string' ? value.length : 1)
+      if (length > SMALL_JSON_LENGTH && minJsonLength(argument, new Map(), 0) > MAX_JSON_LENGTH) {
+        throw new RangeError(`${name === 'payload' ? 'data' : name} is larger than 512 MiB as JSON. Send a reference to the data`)
+      }
+    }
     const parent = paths.get(this)
     const path = parent ? parent + (Array.isArray(this) ? `[${key}]` : `.${key}`) : name
     const problem = findProblem(this[key], value, Array.isArray(this))
@@ -25,6 +37,21 @@ export function encodeJson(argument: unknown, name: string): string {
   }
   // The ledger rejects half of a surrogate pair, which slice() can leave. JSON.stringify escapes only such halves.
   return JSON.stringify(argument, check).replace(/\\\\|(\\ud[89a-f]..)/g, (match, surrogate) => (surrogate ? '\ufffd' : match))
+}
+
+/** Return a lower bound of a value's length as JSON, which repeats an object for each reference. Each object is read once. */
+function minJsonLength(value: unknown, measured: Map<object, number>, depth: number): number {
+  if (typeof value === 'string') return value.length
+  if (typeof value !== 'object' || value === null || 'toJSON' in value || depth > MAX_MEASURED_DEPTH) return 0
+  let length = measured.get(value)
+  if (length !== undefined) return length
+  measured.set(value, 0) // ends a cycle, which JSON.stringify reports
+  length = 0
+  for (const member of Array.isArray(value) ? value : Object.values(value)) {
+    if (member !== undefined) length += 2 + minJsonLength(member, measured, depth + 1)
+  }
+  measured.set(value, length)
+  return length
 }
 
 /** Describe a value that JSON cannot preserve, and the fix. `value` is the result of the original's `toJSON`, if it has one. */

@@ -12,7 +12,8 @@ from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.domain.payload import canonical_json
-from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+from redrive.domain.payload_size import SizeLimit
+from redrive.errors import InvalidInput, PayloadInvalid
 
 ROUTED_VERSION: Final = 2
 """The envelope version of a message with a routing key or an expiration."""
@@ -31,10 +32,12 @@ def group_of_sequence(tenant: str, sequence: str) -> str:
     return name if is_sqs_group(name) else hashlib.sha256(name.encode()).hexdigest()
 
 
-def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None) -> QueueMessage:
+def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None, limit: SizeLimit) -> QueueMessage:
     """Build a message from bytes, text, or any other value as JSON."""
     if headers is not None and not isinstance(headers, Mapping):
         raise PayloadInvalid(f"headers must be a mapping, not {type(headers).__name__}", param="headers")
+    if headers:
+        limit.check_value(headers)
     if isinstance(body, str):
         try:
             body = body.encode()
@@ -42,7 +45,7 @@ def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | Non
             raise PayloadInvalid("the body contains a lone surrogate", param="body") from None
     if isinstance(body, bytes | bytearray | memoryview):
         return QueueMessage(bytes(body), headers or {}, group)
-    return QueueMessage(canonical_json(body), headers or {}, group, {"content_type": "application/json"})
+    return QueueMessage(canonical_json(body, limit), headers or {}, group, {"content_type": "application/json"})
 
 
 def admit_job(settings: QueueSettings, delivery: NewDelivery) -> NewDelivery:
@@ -53,16 +56,10 @@ def admit_job(settings: QueueSettings, delivery: NewDelivery) -> NewDelivery:
     return delivery._replace(destination=settings.name)
 
 
-def with_message(delivery: NewDelivery, message: QueueMessage, max_payload_bytes: int) -> NewDelivery:
+def with_message(delivery: NewDelivery, message: QueueMessage, limit: SizeLimit) -> NewDelivery:
     """Store a message as a delivery's payload. A JSON body without metadata is stored as ``enqueue`` stores it."""
     is_plain_json = message == decode(message.body, "application/json")
-    size = len(message.body) + (len(encode(replace(message, body=b""))) if message.headers else 0)
-    if size > max_payload_bytes:
-        raise PayloadTooLarge(
-            f"the message is {size} bytes, the limit is {max_payload_bytes}",
-            param="body",
-            hint="raise max_payload_bytes, or send a reference to the data",
-        )
+    limit.check(len(message.body) + (len(encode(replace(message, body=b""))) if message.headers else 0))
     content_type, payload = ("application/json", message.body) if is_plain_json else (CONTENT_TYPE, encode(message))
     is_routed = message.origin is None and (message.routing_key is not None or "expiration" in message.properties)
     return delivery._replace(

@@ -18,6 +18,7 @@ from redrive.domain.job_options import UnsetPriority, check_options
 from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
+from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.domain.policy import policy_table
 from redrive.domain.selectors import without_none
 from redrive.domain.text_values import with_text_values
@@ -307,7 +308,8 @@ def _encode_event(event: Event) -> dict[str, Any]:
         body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)
         payload_fields = {"payload_base64": base64.b64encode(body).decode()}
     else:
-        payload_fields = {"payload": with_text_values(event.payload, dump_object=dump_object)}
+        LARGEST_PAYLOAD.check_value(event.payload)  # only the server knows its own limit
+        payload_fields = {"payload": with_text_values(event.payload, LARGEST_PAYLOAD, dump_object)}
     fields = {
         "event_type": event.event_type,
         "event_id": _encode_key(event.event_id),

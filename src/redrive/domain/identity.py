@@ -113,10 +113,19 @@ def encode_part(part: KeyPart) -> bytes:
 def _encode_canonical(part: KeyPart) -> bytes:
     """Encode a part of an idempotency key, in the same way for each of its spellings."""
     if isinstance(part, tuple | list):
-        return _encode_tagged(b"l", b"".join(map(_encode_canonical, part)))
+        content = b""
+        for member in part:
+            content += _encode_canonical(member)
+            if len(content) > 2 * MAX_KEY_BYTES:  # too long even if it consists of UUIDs
+                raise _long_key_error()
+        return _encode_tagged(b"l", content)
     if isinstance(part, str) and _NUMBER.fullmatch(part):
         return _encode_tagged(b"i", part.encode())
     return encode_part(str(part) if isinstance(part, UUID) else part)
+
+
+def _long_key_error() -> InvalidInput:
+    return InvalidInput(f"a key is limited to {MAX_KEY_BYTES} encoded bytes", param="key")
 
 
 def _encode_spellings(part: KeyPart) -> list[bytes]:
@@ -199,7 +208,7 @@ def encode_key(key: Key) -> bytes:
     except RecursionError:
         raise InvalidInput("a key is nested too deeply", param="key") from None
     if len(encoded) > MAX_KEY_BYTES and len(encode_part(parts)) > MAX_KEY_BYTES:  # a UUID is shorter than its text
-        raise InvalidInput(f"a key is limited to {MAX_KEY_BYTES} encoded bytes", param="key")
+        raise _long_key_error()
     return encoded
 
 

@@ -11,12 +11,14 @@ from typing import Any, Final, NamedTuple
 
 from redrive.domain.handlers import ALERT, QUEUE_PREFIX, WEBHOOK
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.pools import DEFAULT_POOL, check_pool
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import check_slug, duration_us, utc_us
-from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+from redrive.errors import InvalidInput, PayloadInvalid
 
 MAX_METADATA_BYTES: Final = 4096
+_METADATA_LIMIT: Final = SizeLimit(MAX_METADATA_BYTES, "metadata", "metadata", "put larger values in the payload")
 MAX_RETRY_ON: Final = 50
 _MAX_CLASS_NAME: Final = 200
 _MAX_CACHED_CHARS: Final = 16_384
@@ -148,16 +150,9 @@ def _encode_metadata(metadata: object) -> str:
     if not isinstance(metadata, Mapping):
         raise InvalidInput(f"metadata must be a JSON object, not {type(metadata).__name__}", param="metadata")
     try:
-        encoded = canonical_json(dict(metadata))
+        return canonical_json(dict(metadata), _METADATA_LIMIT).decode()
     except PayloadInvalid as exc:
         raise PayloadInvalid(f"metadata must be JSON: {exc.message}", param="metadata") from None
-    if len(encoded) > MAX_METADATA_BYTES:
-        raise PayloadTooLarge(
-            f"the metadata is {len(encoded)} bytes, the limit is {MAX_METADATA_BYTES}",
-            param="metadata",
-            hint="put larger values in the payload",
-        )
-    return encoded.decode()
 
 
 def check_retry_on(retry_on: object) -> tuple[str, ...]:

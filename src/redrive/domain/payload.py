@@ -7,10 +7,12 @@ import contextlib
 import json
 import math
 import re
+import sys
 from collections.abc import Callable, Iterable
 from itertools import accumulate
-from typing import Self
+from typing import Any, Self
 
+from redrive.domain.payload_size import LARGEST_DOCUMENT, SizeLimit, min_json_size
 from redrive.domain.text import is_wide_text, strip_bom
 from redrive.errors import PayloadInvalid
 
@@ -24,6 +26,7 @@ _LONG_NUMBER = b"0" * 200
 _DEPTH_CHANGES = dict(zip(b"[]{}", (1, -1, 1, -1), strict=True))
 _NON_BRACKET_BYTES = bytes(set(range(256)) - _DEPTH_CHANGES.keys())
 _MAX_INT_BITS = 8192
+_SMALL_BYTES = 2**20
 # Possessive quantifiers and an optional closing quote keep this linear on any input.
 _STRING_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 
@@ -73,24 +76,33 @@ def has_long_decimal(value: object) -> bool:
     return any(map(has_long_decimal, value)) if isinstance(value, list) else isinstance(value, LongDecimal)
 
 
-def canonical_json(value: object) -> bytes:
+def canonical_json(value: object, limit: SizeLimit = LARGEST_DOCUMENT) -> bytes:
     """Encode a value as compact UTF-8 JSON with keys sorted by code point, so that equal values hash equally.
 
     Accepts dict, list, tuple, str, int, float, bool and None. U+0000 is preserved as an escape.
 
     Raises :class:`PayloadInvalid`, with the path, for other types, NaN, infinities, lone surrogates, non-string keys
-    (``{1: x}`` would collide with ``{"1": x}``), cycles and nesting deeper than :data:`MAX_DEPTH`.
+    (``{1: x}`` would collide with ``{"1": x}``), cycles and nesting deeper than :data:`MAX_DEPTH`. Raises
+    :class:`PayloadTooLarge` if the result would exceed ``limit``.
     """
-    if _is_plain(value, MAX_DEPTH):
-        try:
-            return "".join(_encode_chunks(value, 0)).encode("utf-8")
-        except ValueError:  # a non-finite number or lone surrogate; _walk locates it
-            pass
+    is_plain = is_small_json(value)
+    if not is_plain:
+        size = min_json_size(value, limit.max_bytes)
+        limit.check(size, is_exact=False)
+        is_plain = size > _SMALL_BYTES and _plain_room(value, MAX_DEPTH, sys.maxsize) >= 0
     try:
-        _validate_value(value, 0)
-    except _Refused as error:
-        raise PayloadInvalid(_error_message(error), param="payload") from None
-    return _encode(value).encode("utf-8")
+        body = "".join(_encode_chunks(value, 0)).encode("utf-8") if is_plain else None
+    except ValueError:  # a non-finite number or lone surrogate, which _validate_value locates
+        body = None
+    if body is None:
+        try:
+            _validate_value(value, 0)
+        except _Refused as error:
+            raise PayloadInvalid(_error_message(error), param="payload") from None
+        body = _encode(value).encode("utf-8")
+    if len(body) > limit.max_bytes:
+        limit.check(len(body))
+    return body
 
 
 def _encode(value: object) -> str:
@@ -116,24 +128,43 @@ def _reusable_encoder() -> Callable[[object, int], Iterable[str]]:
 
 
 _encode_chunks = _reusable_encoder()
-_SCALARS = frozenset((str, int, float, bool, type(None)))
+_SHORT_SCALARS = frozenset((float, bool, type(None)))
 
 
-def _is_plain(value: object, depth: int) -> bool:
-    """Return whether the value has only plain JSON types and string keys within ``depth``."""
+def is_small_json(value: object) -> bool:
+    """Return whether a value has only plain JSON types, and is small enough to convert before it is measured."""
+    return _plain_room(value, MAX_DEPTH, _SMALL_BYTES) >= 0
+
+
+def _plain_room(value: Any, depth: int, room: int) -> int:
+    """Subtract a value's size, counted as :func:`min_json_size` does, from ``room``.
+
+    The result is negative unless the value fits, and has only plain JSON types and string keys within ``depth``.
+    """
     kind = type(value)
-    if kind in _SCALARS:
-        return True
-    if depth == 0:
-        return False
-    if kind is dict:
-        for key, item in value.items():  # type: ignore[attr-defined]
-            if type(key) is not str or not (type(item) in _SCALARS or _is_plain(item, depth - 1)):
-                return False
-        return True
-    if kind is list:
-        return all(type(item) in _SCALARS or _is_plain(item, depth - 1) for item in value)  # type: ignore[attr-defined]
-    return False
+    if kind is dict and depth and 4 * len(value) <= room:
+        room -= 4 * len(value)
+        for key in value:
+            if type(key) is not str:
+                return -1
+            room -= len(key)
+        members = value.values()
+    elif (kind is list or kind is tuple) and depth and 2 * len(value) <= room:
+        room -= 2 * len(value)
+        members = value
+    elif kind is str or kind is int or kind in _SHORT_SCALARS:
+        members = (value,)
+    else:
+        return -1
+    for member in members:
+        kind = type(member)
+        if kind is str:
+            room -= len(member)
+        elif kind is int:
+            room -= member.bit_length() >> 3
+        elif kind not in _SHORT_SCALARS and (room := _plain_room(member, depth - 1, room)) < 0:
+            break
+    return room
 
 
 def check_json_bytes(body: bytes) -> None:

@@ -6,12 +6,22 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import SizeLimit, payload_limit
 from redrive.domain.sensitive import ENCRYPTED_PREFIX, ENCRYPTED_RESULT
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 MAX_CHECKPOINT_BYTES: Final = 4096
+_CHECKPOINT_LIMIT: Final = SizeLimit(
+    MAX_CHECKPOINT_BYTES,
+    "checkpoint",
+    "value",
+    "save a position, such as the last ID, and keep the data in your own database",
+)
 MAX_PROGRESS_MESSAGE: Final = 200
 _MAX_COUNT: Final = 2**63 - 1
+
+type DumpResult = Callable[[Any, SizeLimit], object]
+"""Returns the JSON form of a return value. It may refuse a value that cannot fit the limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,15 +32,16 @@ class EncodedResult:
     omitted: str | None = None
 
 
-def encode_result(value: object, max_bytes: int, to_plain: Callable[[Any], object] | None = None) -> EncodedResult:
+def encode_result(value: object, max_bytes: int, to_plain: DumpResult | None = None) -> EncodedResult:
     """Encode a return value, first converting it with ``to_plain``. Never raises, because the job has succeeded."""
+    limit = payload_limit(max_bytes)
     try:
-        body = canonical_json(value if to_plain is None else to_plain(value))
+        body = canonical_json(value if to_plain is None else to_plain(value, limit), limit)
+    except PayloadTooLarge:
+        return EncodedResult(omitted=f"its size exceeds max_payload_bytes ({max_bytes:,})")
     except Exception:  # the exception's message may quote the value
         annotation = "" if to_plain is None else " with the task's return annotation"
         return EncodedResult(omitted=f"the returned {type(value).__name__} cannot be serialized as JSON{annotation}")
-    if len(body) > max_bytes:
-        return EncodedResult(omitted=f"its {len(body):,} bytes exceed max_payload_bytes ({max_bytes:,})")
     return EncodedResult(body.decode())
 
 
@@ -78,13 +89,6 @@ def check_progress(done: int, total: int | None, message: str) -> JobProgress:
 def encode_checkpoint(value: object) -> str:
     """Return a value as canonical JSON, so that equal values have equal text."""
     try:
-        encoded = canonical_json(value)
+        return canonical_json(value, _CHECKPOINT_LIMIT).decode()
     except PayloadInvalid as exc:
         raise PayloadInvalid(f"a checkpoint must be JSON: {exc.message}", param="value", hint=exc.hint) from None
-    if len(encoded) > MAX_CHECKPOINT_BYTES:
-        raise PayloadTooLarge(
-            f"the checkpoint is {len(encoded)} bytes, the limit is {MAX_CHECKPOINT_BYTES}",
-            param="value",
-            hint="save a position, such as the last ID, and keep the data in your own database",
-        )
-    return encoded.decode()

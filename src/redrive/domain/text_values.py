@@ -7,8 +7,11 @@ from enum import Enum
 from uuid import UUID
 
 from redrive.domain.payload import MAX_DEPTH, canonical_json
+from redrive.domain.payload_size import SizeLimit, min_json_size
 
-DumpObject = Callable[[object], object]
+_SCALARS = frozenset((str, int, float, bool, type(None)))
+
+DumpObject = Callable[[object, SizeLimit], object]
 """Returns an object's JSON form, or the object itself if it has none."""
 
 
@@ -21,13 +24,27 @@ def as_text(value: object) -> str:
     raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
 
 
-def with_text_values(
-    value: object, parents: tuple[object, ...] = (), *, dump_object: DumpObject | None = None
-) -> object:
+def with_text_values(value: object, limit: SizeLimit, dump_object: DumpObject | None) -> object:
     """Return a copy of a payload with such values as strings. Anything invalid is left for the encoder to report.
 
     Enums become their values, and sets become sorted lists. ``dump_object`` converts the values of other types.
+    The caller has checked ``value`` against ``limit``, but such an object's size is known only after its conversion.
     """
+    dumped_size = 0
+
+    def dump(member: object) -> object:
+        nonlocal dumped_size
+        if dump_object is None:
+            return member
+        json_form = dump_object(member, limit)
+        dumped_size += min_json_size(json_form, limit.max_bytes)
+        limit.check(dumped_size, is_exact=False)
+        return json_form
+
+    return _converted(value, (), dump)
+
+
+def _converted(value: object, parents: tuple[object, ...], dump: Callable[[object], object]) -> object:
     if isinstance(value, Enum):
         value = value.value
     if value is None or isinstance(value, str | int | float):
@@ -35,12 +52,12 @@ def with_text_values(
     if isinstance(value, date | time | UUID | Decimal):
         return as_text(value)
     if isinstance(value, bytearray) or not isinstance(value, Mapping | MutableSequence | tuple | Set):
-        return value if dump_object is None else dump_object(value)
+        return dump(value)
     if any(value is parent for parent in parents) or len(parents) > MAX_DEPTH:
         return value
 
     def convert(member: object) -> object:
-        return with_text_values(member, (*parents, value), dump_object=dump_object)
+        return member if type(member) in _SCALARS else _converted(member, (*parents, value), dump)
 
     if isinstance(value, Mapping):
         members = {_key_text(convert(key), key): convert(item) for key, item in value.items()}

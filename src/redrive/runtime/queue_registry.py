@@ -14,6 +14,7 @@ from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.message import QueueMessage
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.jobs.producer.inheritance import with_parent_tenant
@@ -82,7 +83,8 @@ class QueueRegistry(HandlerRegistry):
             and not is_unrestricted_actor(actor)
             and (name in self.queues or handler not in self._handlers)
         ):
-            require_message_permission(actor, self._describe_queues().get(name), QueueMessage(canonical_json(payload)))
+            message = QueueMessage(canonical_json(payload, self._early_limit()))
+            require_message_permission(actor, self._describe_queues().get(name), message)
 
     def send(
         self,
@@ -178,12 +180,13 @@ class QueueRegistry(HandlerRegistry):
             group = group_of_sequence(delivery.tenant, delivery.ordering.sequence)
 
         def prepare() -> NewDelivery:
-            message = build_message(spec.payload, headers, group)
+            limit = SizeLimit(self.max_payload_bytes, "message", "body")
+            message = build_message(spec.payload, headers, group, limit)
             if routing_key is not None or properties is not None:
                 all_properties = {**message.properties, **check_properties(settings, properties)}
                 message = replace(message, routing_key=routing_key, properties=all_properties)
             check_message(settings, message)
-            return with_message(delivery, message, self.max_payload_bytes)
+            return with_message(delivery, message, limit)
 
         return replace(request, items=[self._rejections.count_error(prepare)])
 

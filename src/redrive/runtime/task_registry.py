@@ -8,6 +8,7 @@ from redrive.access.transactions import require_no_transaction
 from redrive.domain.envelope import Undecodable, payload_hash
 from redrive.domain.job_options import options_of
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
 from redrive.domain.sensitive import original_type
@@ -105,8 +106,8 @@ class TaskRegistry(HandlerRegistry):
 
         return cast("TaskDecorator", register) if function is None else register(function)
 
-    def _dump_object(self, value: object) -> object:
-        return dump_object(value)
+    def _dump_object(self, value: object, limit: SizeLimit) -> object:
+        return dump_object(value, limit)
 
     def _correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless the payload does not match its task's parameters."""

@@ -17,6 +17,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json, check_json_bytes
+from redrive.domain.payload_size import SizeLimit, payload_limit
 from redrive.domain.sensitive import ENCRYPTED_TYPE
 from redrive.domain.text_values import DumpObject, with_text_values
 from redrive.domain.values import (
@@ -28,7 +29,7 @@ from redrive.domain.values import (
     tenant_name,
     utc_us,
 )
-from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+from redrive.errors import InvalidInput, PayloadInvalid
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
@@ -98,13 +99,8 @@ def prepare_event(
     else:
         _check_names(*names)
     content_type = event.content_type
-    body = encode_body(event.payload, is_json=is_json_type(content_type), dump_object=dump_object)
-    if len(body) > max_payload_bytes:
-        raise PayloadTooLarge(
-            f"the payload is {len(body)} bytes, the limit is {max_payload_bytes}",
-            param="payload",
-            hint="raise max_payload_bytes, or send a reference to the data",
-        )
+    limit = payload_limit(max_payload_bytes)
+    body = encode_body(event.payload, limit, is_json=is_json_type(content_type), dump_object=dump_object)
     if event.delay is not None and event.at is not None:
         raise InvalidInput("delay and at cannot be used together", param="delay", hint="pass only one of them")
     event_id, key = _identify(event)
@@ -156,11 +152,12 @@ _check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most events use the same few names. Only valid strings are cached."""
 
 
-def encode_body(payload: Any, *, is_json: bool, dump_object: DumpObject | None = None) -> bytes:
+def encode_body(payload: Any, limit: SizeLimit, *, is_json: bool, dump_object: DumpObject | None = None) -> bytes:
     """Encode a payload as a request body. JSON passed as bytes or text is validated but not reformatted."""
     if isinstance(payload, bytes | bytearray | memoryview):
         body = bytes(payload)
     elif isinstance(payload, str):
+        limit.check(len(payload), is_exact=payload.isascii())
         try:
             body = payload.encode()
         except UnicodeEncodeError:
@@ -169,9 +166,10 @@ def encode_body(payload: Any, *, is_json: bool, dump_object: DumpObject | None =
             ) from None
     else:
         try:
-            return canonical_json(payload)
+            return canonical_json(payload, limit)
         except PayloadInvalid:  # converting first would slow down plain payloads
-            return canonical_json(with_text_values(payload, dump_object=dump_object))
+            return canonical_json(with_text_values(payload, limit, dump_object), limit)
+    limit.check(len(body))
     if is_json:
         check_json_bytes(body)
     return body

@@ -40,6 +40,7 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
+from redrive.domain.results import DumpResult
 from redrive.domain.sensitive import OMITTED_MESSAGE
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
@@ -203,7 +204,7 @@ class JobHandler:
         """Returns whether an annotation contains a secret type. Set for tasks."""
         self.encrypt = encrypt
         """Encrypts a new job with the application's keys."""
-        self.dump_result: Callable[[Any], object] | None = None
+        self.dump_result: DumpResult | None = None
         """Converts a return value to plain JSON types. Set for typed tasks."""
         self.check_arguments: Callable[[object], object] | None = None
         """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""

@@ -484,6 +484,12 @@ test("a webhook reaches only its tenant's destinations, and an unsent job warns"
   assert.equal((await emitted)[0].message, warning)
 })
 
+test('shared references are refused before they are expanded, unless they fit', async () => {
+  const doubled = (times: number): unknown => (times ? Array(2).fill(doubled(times - 1)) : 'x'.repeat(1000))
+  await assert.rejects(jobs.publish(admin, 'job', doubled(40), newKey()), { name: 'RangeError', message: /^data is larger/ })
+  assert.equal((await jobs.publish(admin, 'job', doubled(9), newKey())).decided, 'created')
+})
+
 test('a delay without a unit is refused', async () => {
   for (const delay of ['5000', ' 1.5 ', '5:00', '']) {
     await assert.rejects(jobs.publish(admin, 'job', {}, { ...newKey(), delay }), TypeError)

@@ -21,6 +21,7 @@ from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import from_text
+from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.sensitive import is_encrypted
 from redrive.domain.signals import NoOp, NoOpInCalledTask
@@ -112,7 +113,7 @@ class ImmediateJobs:
             failure.__cause__ = exc
             return failure
         try:
-            return json.loads(json.dumps(handler.dump_result(value))) if handler.dump_result else None
+            return json.loads(json.dumps(handler.dump_result(value, LARGEST_PAYLOAD))) if handler.dump_result else None
         except Exception:
             return ResultUnavailable(f"job {context.delivery_id} succeeded, but its result cannot be stored as JSON")
 

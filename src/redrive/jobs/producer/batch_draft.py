@@ -219,7 +219,8 @@ class BatchDraft:
         if self._adding_job is None:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
-        content = identity.derive_id("member", *origin, canonical_json(earlier_payload(spec.payload)), *self._position)
+        body = canonical_json(earlier_payload(spec.payload), self._producer._early_limit())
+        content = identity.derive_id("member", *origin, body, *self._position)
         is_sensitive = spec.sensitive or self._producer._settings_of(spec.handler).is_sensitive
         if is_sensitive or self._adding_job._lease.is_sensitive:
             content = self._producer._cipher.keyed_hash(spec.tenant, content)[:16]  # the key is visible to operators

@@ -26,11 +26,12 @@ from redrive.domain.job_options import (
 )
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import payload_limit
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy, omitted_fields
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
-from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
+from redrive.errors import InvalidInput, UnknownHandler
 lazy from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
@@ -177,13 +178,7 @@ def prepare_job(
         raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
     if spec.delay is not None and spec.at is not None:
         raise InvalidInput("pass either delay or at, not both", param="delay")
-    body = canonical_json(spec.payload)
-    if len(body) > max_payload_bytes:
-        raise PayloadTooLarge(
-            f"the payload is {len(body)} bytes, the limit is {max_payload_bytes}",
-            param="payload",
-            hint="raise max_payload_bytes, or enqueue a reference to the data",
-        )
+    body = canonical_json(spec.payload, payload_limit(max_payload_bytes))
     possible_ids: tuple[bytes, ...] = ()
     if key is UNIQUE:
         key = delivery_id = keyless.generated_id(time.time_ns(), secrets.token_bytes(keyless.RANDOM_BYTES))

@@ -18,6 +18,7 @@ from redrive import tracing
 from redrive.domain.delivery import EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.domain.identity import from_text
 from redrive.domain.job_options import NO_OPTIONS, Expiry, options_of
+from redrive.domain.payload_size import LARGEST_PAYLOAD, MAX_PAYLOAD_LIMIT, SizeLimit, payload_limit
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_label, check_slug
@@ -121,7 +122,7 @@ class Producer(SubmitMixin):
         clock: Callable[[], int] | None,
     ) -> None:
         check_slug(environment, "environment")
-        if isinstance(max_payload_bytes, bool) or not 1 <= max_payload_bytes <= 256 * MIB:
+        if isinstance(max_payload_bytes, bool) or not 1 <= max_payload_bytes <= MAX_PAYLOAD_LIMIT:
             raise ConfigError("max_payload_bytes must be 1 byte to 256 MiB", param="max_payload_bytes")
         if producer is not None:
             check_label(producer, "producer")
@@ -587,7 +588,11 @@ class Producer(SubmitMixin):
     def _check_schemas(self, events: Sequence[EventToInsert]) -> None:
         """Reject payloads that do not match their event's schema, in an application that checks schemas."""
 
-    def _dump_object(self, value: object) -> object:
+    def _early_limit(self) -> SizeLimit:
+        """Return the limit of a payload that enqueue middleware has yet to see, and may replace with a reference."""
+        return LARGEST_PAYLOAD if self._hooks._registered.enqueue else payload_limit(self.max_payload_bytes)
+
+    def _dump_object(self, value: object, limit: SizeLimit) -> object:
         """Return the JSON form of an object in an event's payload, in an application that has tasks."""
         return value
 

@@ -17,6 +17,8 @@ from redrive.errors import InvalidInput
 from redrive.ledger.times import time_zone
 
 _log = logging.getLogger("redrive.worker")
+_MAX_CRON_LENGTH: Final = 1000
+"""More than twice the length of an expression that lists every value of every field."""
 
 
 def _payload(raw: object, name: str) -> dict[str, Any]:
@@ -144,6 +146,9 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
 
 def _read_cron(text: str, timezone: str | None) -> Cron:
     """Parse an expression that may have its own time zone, at the end or in a leading ``CRON_TZ=`` or ``TZ=``."""
+    if len(text) > _MAX_CRON_LENGTH:
+        hint = "remove repeated values, and use ranges such as 1-5"
+        raise InvalidInput(f"cron is longer than {_MAX_CRON_LENGTH:,} characters", param="cron", hint=hint)
     fields, own_zone = text.split() or [""], timezone
     if fields[0].startswith(("CRON_TZ=", "TZ=")):
         own_zone = fields.pop(0).partition("=")[2]

@@ -11,6 +11,7 @@ from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.domain.handlers import SWEEPS, WEBHOOK
 from redrive.domain.payload import canonical_json
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.schedule import (
     MAX_START_DELAY,
     MAX_WAIT,
@@ -23,7 +24,7 @@ from redrive.domain.schedule import (
 from redrive.domain.timing import continues_after
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
-from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge, UnknownHandler
+from redrive.errors import Conflict, InvalidInput, NotFound, UnknownHandler
 from redrive.jobs.schedules.definition import build
 from redrive.jobs.schedules.runs import PrepareRuns, ScheduledRun, with_tenant_keys
 from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, _occurrence_view, history_route
@@ -40,6 +41,7 @@ from redrive.ledger.tx import Tx
 
 MAX_PAYLOAD_BYTES: Final = 64 * 1024
 """Maximum size of a schedule's payload. Workers load hundreds of schedules at once."""
+_PAYLOAD_LIMIT: Final = SizeLimit(MAX_PAYLOAD_BYTES, "schedule's payload", hint="pass a reference to the data")
 _MAX_PAGE_SIZE: Final = 1000
 _MAX_TIMESTAMP: Final = 2**62
 _PATH: Final = "/tenant-schedules/{schedule}"
@@ -181,6 +183,7 @@ class TenantSchedules:
                 f"a tenant's schedule cannot run the built-in handler {handler!r}", param="handler", hint=hint
             )
         event: dict[str, Any] = {"event_type": event_type, "destination": destination, "version": version}
+        _PAYLOAD_LIMIT.check_value(payload)
         schedule = build(
             name,
             handler=handler,
@@ -195,12 +198,7 @@ class TenantSchedules:
             jitter=jitter,
             **event,
         ).with_default_zone(self._default_zone)
-        if len(body := canonical_json(schedule.payload)) > MAX_PAYLOAD_BYTES:
-            raise PayloadTooLarge(
-                f"the payload is {len(body)} bytes, and the limit for a schedule is {MAX_PAYLOAD_BYTES}",
-                param="payload",
-                hint="pass a reference to the data",
-            )
+        body = canonical_json(schedule.payload, _PAYLOAD_LIMIT)
         self._check_job(schedule, allow_unknown, actor)
         timing = str(schedule.timing)
         rules = (schedule.catch_up.value, schedule.window_us, schedule.overlap.value, schedule.jitter_us)

@@ -12,6 +12,7 @@ from types import GenericAlias, SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.failure import Failure
+from redrive.domain.payload_size import SizeLimit
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.jobs.tasks.decorators import accepts, may_inject
 from redrive.jobs.tasks.scalar_codec import ScalarCodec, create_codec, preload_codec
@@ -86,13 +87,13 @@ class Arguments:
         """Whether a parameter's type contains a ``SecretStr`` or ``SecretBytes``. Raises for an undefined type."""
         return any(codec.has_secrets for codec in self._codecs.values())
 
-    def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
-        """Validate a call and return its payload. Raises ``TypeError`` or :class:`PayloadInvalid`."""
+    def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], limit: SizeLimit) -> dict[str, Any]:
+        """Validate a call and return its payload. Raises ``TypeError`` or :class:`InvalidInput`."""
         payload: dict[str, Any] = {}
         tags: dict[str, Any] = {}
         for member, value in self._bind(args, kwargs).items():
             codec = self._codecs.get(member) or self._injected_codecs[member]
-            payload[member], member_tags = codec.dump_tagged(value)
+            payload[member], member_tags = codec.dump_tagged(value, limit)
             if member_tags is not None:
                 tags.update(member_tags if member == _KWARGS else {member: member_tags})
         extra = payload.pop(_KWARGS, {})

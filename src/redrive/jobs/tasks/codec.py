@@ -1,5 +1,6 @@
 """Conversion between annotated Python values and JSON, using pydantic. Error messages never contain values."""
 
+import dataclasses
 import json
 import sys
 from collections.abc import Iterator, Mapping
@@ -7,16 +8,19 @@ from contextlib import suppress
 from copy import deepcopy
 from datetime import datetime
 from io import IOBase
+from itertools import islice
 from types import GenericAlias
 from typing import Any, Final, get_args
 
-from pydantic import MISSING, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+from pydantic import MISSING, BaseModel, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import CoreConfig, SchemaSerializer, SchemaValidator, to_json
 
-from redrive.domain.payload import LongDecimal, has_long_decimal
-from redrive.errors import ConfigError, PayloadInvalid
+from redrive.domain.payload import LongDecimal, has_long_decimal, is_small_json
+from redrive.domain.payload_size import LARGEST_PAYLOAD, SizeLimit, min_json_size
+from redrive.errors import ConfigError, PayloadInvalid, PayloadTooLarge
 from redrive.jobs.tasks.extra_fields import forbid_extra_fields
 from redrive.jobs.tasks.secret_fields import unmask_secrets
+from redrive.jobs.tasks.shrinking_types import may_shrink
 from redrive.jobs.tasks.type_tags import apply_tags, find_tags, members_of
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
@@ -24,6 +28,7 @@ _CORE_CONFIG: Final = CoreConfig(ser_json_bytes="base64", val_json_bytes="base64
 _UNKNOWN_FIELD_ERRORS: Final = ("extra_forbidden", "unexpected_keyword_argument")
 _MAX_ERRORS: Final = 5
 _MAX_PATH: Final = 8  # a container may contain itself
+_COERCION_MARGIN: Final = 2
 _LAZY_CLASSES: Final = ("LazyString", "_LazyString")
 _USE_AN_ID_HINT: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
 _SUPPORTED_TYPE_HINT: Final = "use an ID, a dataclass, a pydantic model or another type that pydantic supports"
@@ -66,33 +71,36 @@ class Codec:
         secrets: list[type] = []
         schema = unmask_secrets(schema, secrets) if stores_secrets else schema
         self.has_secrets = bool(secrets)
+        self._may_shrink = may_shrink(schema)
         # A model's prebuilt validator would take the place of its changed schema.
         self._validator = SchemaValidator(schema, _CORE_CONFIG, _use_prebuilt=False)
         self._serializer = (
             SchemaSerializer(schema, _CORE_CONFIG, _use_prebuilt=False) if secrets else adapter.serializer
         )
 
-    def dump(self, value: Any) -> Any:
+    def dump(self, value: Any, limit: SizeLimit = LARGEST_PAYLOAD) -> Any:
         """Validate a value and return its JSON form. Raises :class:`PayloadInvalid` unless :meth:`load` restores it."""
-        return self._dump(value, may_tag=False)[0]
+        return self._dump(value, limit, may_tag=False)[0]
 
-    def dump_tagged(self, value: Any) -> tuple[Any, Any]:
+    def dump_tagged(self, value: Any, limit: SizeLimit = LARGEST_PAYLOAD) -> tuple[Any, Any]:
         """Return a value's JSON form and the type tags that :meth:`load` needs, or None if the annotation suffices."""
-        return self._dump(value, may_tag=True)
+        return self._dump(value, limit, may_tag=True)
 
-    def _dump(self, value: Any, *, may_tag: bool) -> tuple[Any, Any]:
-        with suppress(RecursionError):  # a container that contains itself is rejected below
-            value = value if self._is_untyped else _evaluated(value)
-        for item in value if isinstance(value, list | tuple | set) else (value,):
-            if _is_orm_class(type(item)):
-                raise self._invalid_error(f"{type(item).__name__} is an ORM model", _USE_AN_ID_HINT)
+    def _dump(self, value: Any, limit: SizeLimit, *, may_tag: bool) -> tuple[Any, Any]:
+        if self._may_shrink:
+            value = self._prepare(value, LARGEST_PAYLOAD)
+        elif not is_small_json(value):
+            value = self._prepare(value, limit)
         validated = self._validate(value)
         try:
-            (stored,) = json.loads(
-                self._serializer.to_json(
-                    (validated,), by_alias=False, round_trip=True, warnings=False, fallback=_lazy_string_text
-                )
+            text = self._serializer.to_json(
+                (validated,), by_alias=False, round_trip=True, warnings=False, fallback=_lazy_string_text
             )
+            # The brackets of the tuple are not stored, and canonical JSON writes some floats with fewer characters.
+            limit.check((len(text) - 2) // 2, is_exact=False)
+            (stored,) = json.loads(text)
+        except PayloadTooLarge:
+            raise
         except ValueError:
             location, member = _find_unsupported(value)
             problem = f"this {type(member).__name__} cannot be stored as JSON"
@@ -105,6 +113,16 @@ class Codec:
             raise self._invalid_error("the value or its type would change when stored as JSON", _ANNOTATE_HINT, path)
         _sort_sets(validated, stored)
         return stored, tags
+
+    def _prepare(self, value: Any, limit: SizeLimit) -> Any:
+        """Refuse a value that is too large or an ORM model, and evaluate its lazy members."""
+        _check_input_size(value, limit)
+        with suppress(RecursionError):  # serialization rejects a container that contains itself
+            value = value if self._is_untyped else _evaluated(value, limit)
+        for kind in dict.fromkeys(map(type, value if isinstance(value, list | tuple | set) else (value,))):
+            if _is_orm_class(kind):
+                raise self._invalid_error(f"{kind.__name__} is an ORM model", _USE_AN_ID_HINT)
+        return value
 
     def load(self, stored: Any, tags: Any = None) -> Any:
         """Restore a value from its JSON form. Raises :class:`PayloadInvalid` if it does not match the type."""
@@ -178,7 +196,23 @@ def _lazy_string_text(value: object) -> str:
     return str(value)
 
 
-def _evaluated(value: Any) -> Any:
+def _check_input_size(value: Any, limit: SizeLimit) -> None:
+    """Refuse a value that cannot fit, even if validation shortens its members, such as ``"007"`` to ``7``."""
+    size = min_json_size(value, _COERCION_MARGIN * limit.max_bytes, _fields_of)
+    limit.check(size // _COERCION_MARGIN, is_exact=False)
+
+
+def _fields_of(value: Any) -> dict[str, Any] | None:
+    """Return the fields of a model or dataclass that is not validated yet. Reading an ORM model could run queries."""
+    if isinstance(value, BaseModel):
+        values = vars(value)
+        return {name: values.get(name) for name in value.__pydantic_fields__} | (value.model_extra or {})
+    if dataclasses.is_dataclass(type(value)) and not _is_orm_class(type(value)):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    return None
+
+
+def _evaluated(value: Any, limit: SizeLimit) -> Any:
     """Evaluate the lazy strings and iterators in a value and its built-in containers.
 
     Pydantic rejects a lazy string as ``str``. It reads an iterator again for each type in a union.
@@ -186,12 +220,15 @@ def _evaluated(value: Any) -> Any:
     if type(value) in (int, str, float, bool):
         return value
     if type(value) is dict:
-        return {_evaluated(key): _evaluated(member) for key, member in value.items()}
+        return {_evaluated(key, limit): _evaluated(member, limit) for key, member in value.items()}
     if type(value) in (list, tuple, set, frozenset):
-        return type(value)(map(_evaluated, value))
+        return type(value)([_evaluated(member, limit) for member in value])
     if isinstance(value, Iterator) and not isinstance(value, IOBase):
-        return list(map(_evaluated, value))
-    return str(value) if _is_lazy_string(value) else value
+        members = list(islice(value, limit.max_bytes + 1))  # it may be endless
+        limit.check(len(members), is_exact=False)
+        _check_input_size(members, limit)
+        return _evaluated(members, limit)
+    return str(value) if not isinstance(value, BaseModel) and _is_lazy_string(value) else value
 
 
 def _find_unsupported(value: Any, path: tuple[object, ...] = ()) -> tuple[tuple[object, ...], Any]:
@@ -243,4 +280,5 @@ def _sort_sets(value: Any, stored: Any) -> None:
         if isinstance(value, Mapping):  # its keys have become strings
             members = dict(zip(items, members.values(), strict=False))
         for name, member in members.items():
-            _sort_sets(member, items.get(name))
+            if isinstance(item := items.get(name), (list, dict)):
+                _sort_sets(member, item)

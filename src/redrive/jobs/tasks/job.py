@@ -9,6 +9,7 @@ from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, overload
 
+from redrive.domain.payload_size import SizeLimit
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.jobs.producer.results import Job, with_state_reader
 from redrive.jobs.tasks.arguments import UNRESOLVED_ERRORS
@@ -61,12 +62,12 @@ class ReturnValue:
             )
         return self._results()
 
-    def dump(self, value: object) -> object:
+    def dump(self, value: object, limit: SizeLimit) -> object:
         """Return a value's JSON form. Dates, UUIDs and decimals that the annotation cannot restore become strings."""
         try:
-            return self._codec.dump(value)
+            return self._codec.dump(value, limit)
         except PayloadInvalid:  # the job has already run, so rejecting the value would lose it
-            return self._codec.dump(json.loads(json.dumps(value, default=as_text, allow_nan=False)))
+            return self._codec.dump(json.loads(json.dumps(value, default=as_text, allow_nan=False)), limit)
 
     def load(self, stored: object) -> Any:
         """Restore a value from its JSON form."""

@@ -6,6 +6,7 @@ from functools import lru_cache
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, Union, cast, get_args, get_origin
 
+from redrive.domain.payload_size import LARGEST_PAYLOAD, SizeLimit
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.process.fork import FORK_LOCK
 from redrive.process.preload import add_to_preload
@@ -28,9 +29,9 @@ class ScalarCodec:
         self._types = types
         self._created_codec: Codec | None = None
 
-    def dump_tagged(self, value: Any) -> tuple[Any, Any]:
+    def dump_tagged(self, value: Any, limit: SizeLimit = LARGEST_PAYLOAD) -> tuple[Any, Any]:
         """Return a value's JSON form and its type tags."""
-        return (value, None) if self._is_stored_unchanged(value) else self._codec.dump_tagged(value)
+        return (value, None) if self._is_stored_unchanged(value) else self._codec.dump_tagged(value, limit)
 
     def load(self, stored: Any, tags: Any = None) -> Any:
         """Restore a value from its JSON form."""
@@ -66,12 +67,12 @@ def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:
     return _pydantic_codec(name, annotation, stores_secrets=True)
 
 
-def dump_object(value: object) -> object:
+def dump_object(value: object, limit: SizeLimit) -> object:
     """Return the JSON form that an object has as a task's argument, or the object itself if its type has none."""
     with contextlib.suppress(ConfigError, NameError):
-        return _payload_codec(cast("Any", type(value))).dump_tagged(value)[0]
+        return _payload_codec(cast("Any", type(value))).dump_tagged(value, limit)[0]
     with contextlib.suppress(ConfigError, PayloadInvalid):  # a lazy string is accepted without its own annotation
-        return _payload_codec(Any).dump_tagged(value)[0]
+        return _payload_codec(Any).dump_tagged(value, limit)[0]
     return value
 
 

@@ -137,7 +137,7 @@ class Task[**P, R]:
 
     def _payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Convert a call's arguments to a job payload, counting invalid payloads in the rejection statistics."""
-        return self._app._rejections.count_error(lambda: self._arguments.dump(args, kwargs))
+        return self._app._rejections.count_error(lambda: self._arguments.dump(args, kwargs, self._app._early_limit()))
 
     if not TYPE_CHECKING:  # type checkers would accept every attribute
 

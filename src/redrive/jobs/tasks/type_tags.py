@@ -44,7 +44,7 @@ def members_of(value: Any) -> Mapping[Any, Any] | None:
     if isinstance(value, Mapping):
         return value
     if isinstance(value, BaseModel):
-        return {name: getattr(value, name) for name in type(value).model_fields} | (value.model_extra or {})
+        return {name: getattr(value, name) for name in value.__pydantic_fields__} | (value.model_extra or {})
     if dataclasses.is_dataclass(value):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     return None
@@ -52,6 +52,8 @@ def members_of(value: Any) -> Mapping[Any, Any] | None:
 
 def find_tags(sent: Any, restored: Any) -> Any:
     """Return the tags that give ``restored`` the types and unset fields of ``sent``, or None if none apply."""
+    if type(restored) in (int, float, bool, NoneType):
+        return None
     if isinstance(restored, str):
         return None if sent == restored else _tag_of(sent, restored)
     if (before := members_of(sent)) is None or (after := members_of(restored)) is None or len(before) != len(after):

@@ -9,7 +9,8 @@ from redrive.domain.identity import to_text
 from redrive.domain.message import QueueMessage
 from redrive.domain.message_copy import MAX_CORRECTED_BODY, ConfiguredQueue
 from redrive.domain.payload import canonical_json
-from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid, PayloadTooLarge
+from redrive.domain.payload_size import SizeLimit
+from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.successor import Succession
 from redrive.ledger.tables import foreign_letters, message_copies, replay_plans
@@ -17,6 +18,8 @@ from redrive.ledger.tables.foreign_letters import ImportedQueue
 from redrive.ledger.tables.message_copies import Original
 from redrive.ledger.tx import Tx
 from redrive.operations.replays.copy_release import enqueue_copy
+
+_BODY_LIMIT = SizeLimit(MAX_CORRECTED_BODY, "body", hint="pass a reference to the data")
 
 
 def enqueue_corrected_message(
@@ -65,8 +68,7 @@ def enqueue_corrected_message(
             f"a replay has already sent a copy of {original.id}", param="id", hint=f"see: redrive show {original.id}"
         )
     body = _to_body(payload)
-    if len(body) > MAX_CORRECTED_BODY:
-        raise PayloadTooLarge(f"the body is {len(body):,} bytes, and the limit is 16 MiB", param="payload")
+    _BODY_LIMIT.check(len(body))
     if target.source == foreign_letters.CAPTURED and not is_unrestricted_actor(actor):
         # The arguments decide which tenant a task acts for.
         raise Forbidden("correcting a Celery task requires access to all tenants", param="tenant")
@@ -108,4 +110,6 @@ def _to_body(payload: Any) -> bytes:
             return payload.encode()
         except UnicodeEncodeError:
             raise PayloadInvalid("the body contains a lone surrogate", param="payload") from None
-    return bytes(payload) if isinstance(payload, bytes | bytearray | memoryview) else canonical_json(payload)
+    if isinstance(payload, bytes | bytearray | memoryview):
+        return bytes(payload)
+    return canonical_json(payload, _BODY_LIMIT)

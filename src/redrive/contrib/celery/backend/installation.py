@@ -11,6 +11,7 @@ from redrive.app import Redrive
 from redrive.contrib.celery.backend.checks import check_version, refuse_celery_programs
 from redrive.contrib.celery.integration import capture_conflict, check_types
 from redrive.contrib.celery.reports import TaskCall
+from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
 lazy from redrive.contrib.celery.backend.bridge import CeleryBridge
@@ -73,6 +74,12 @@ def _redirect(bridge: CeleryBridge) -> None:
             return connect_to_broker(url, **options)
         return celery.amqp.Connection(transport=LedgerTransport, transport_options={"bridge": bridge})
 
+    def send_task(name: str, args: Any = None, kwargs: Any = None, *positional: Any, **options: Any) -> Any:
+        # Celery would expand shared references without end. The application's limit applies only in the transport.
+        LARGEST_PAYLOAD.check_value((args, kwargs))
+        return send_to_transport(name, args, kwargs, *positional, **options)
+
+    send_to_transport, celery.send_task = celery.send_task, send_task
     celery.connection_for_write = celery.connection_for_read = connect
     celery.backend_cls, celery.control_cls = LedgerBackend, LedgerControl
     vars(celery).pop("control", None)

@@ -21,8 +21,8 @@ from redrive.domain.delivery import AcceptResult, EnqueueResult
 from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.ordering import key_name
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.sensitive import is_encrypted
-from redrive.errors import PayloadTooLarge
 from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.base import EnqueueRequest
@@ -51,6 +51,18 @@ def send_task(bridge: CeleryBridge, payload: dict[str, Any]) -> None:
                 bridge.write(("add_job", task_id, job.tenant, results[0].seq), joins_caller=True)
         chain.result = app._to_jobs(request.items, results)
     app._after_write(None, None)
+
+
+def check_body_size(bridge: CeleryBridge, task_name: str, body: str | bytes) -> None:
+    """Refuse a body before it is parsed, if it cannot fit even without the spaces and empty fields that Celery adds."""
+    limit = bridge.app._early_limit()
+    if (size := len(body) // 2) > limit.max_bytes and not _is_next_step():
+        limit._replace(subject=f"message for {handler_name(task_name)}").check(size, is_exact=False)
+
+
+def _is_next_step() -> bool:
+    """Return whether a workflow is continuing. Refusing its message would lose the work of the earlier tasks."""
+    return (attempt := closing_attempt()) is not None and attempt.seq is not None
 
 
 def _describe_job(bridge: CeleryBridge, payload: dict[str, Any]) -> JobSpec:
@@ -125,14 +137,8 @@ def _find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
 def _build_request(bridge: CeleryBridge, task_id: str, spec: JobSpec) -> EnqueueRequest:
     """Prepare the job with Celery's JSON, because the ledger's own would sort the keys of the arguments."""
     app, body = bridge.app, kombu_json.dumps(spec.payload, separators=(",", ":")).encode()
-    # The tasks whose results a workflow's next step carries have already run, so refusing it would lose their work.
-    is_next_step = (attempt := closing_attempt()) is not None and attempt.seq is not None
-    if len(body) > app.max_payload_bytes and not is_next_step:
-        raise PayloadTooLarge(
-            f"the message for {spec.handler} is {len(body)} bytes, the limit is {app.max_payload_bytes}",
-            param="payload",
-            hint="raise max_payload_bytes, or pass a reference to the data",
-        )
+    if not _is_next_step():
+        SizeLimit(app.max_payload_bytes, f"message for {spec.handler}").check(len(body))
     request = app._job_request([replace(spec, payload=None)], True, None)
     (draft,) = request.items
     job = draft._replace(

@@ -12,7 +12,7 @@ from kombu.transport import virtual
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.outages import as_broker_outage
-from redrive.contrib.celery.backend.sending import send_task
+from redrive.contrib.celery.backend.sending import check_body_size, send_task
 from redrive.domain.celery_message import JSON
 from redrive.errors import ConfigError
 
@@ -37,6 +37,10 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
         body = message["body"]
         if method := headers.pop("compression", None):
             body = compression.decompress(body, method)
+        attempt = RUNNING_ATTEMPT.get()
+        is_retry = attempt is not None and (headers["id"], headers["retries"]) == (attempt.task_id, attempt.retries + 1)
+        if not is_retry:
+            check_body_size(bridge, headers["task"], body)
         args, kwargs, workflow = json.loads(body)
         delivery_info = {"exchange": exchange, "routing_key": routing_key}
         # Unknown options of apply_async arrive here. RabbitMQ drops them, so they can be any object.
@@ -49,8 +53,7 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
             "properties": {**properties, "delivery_info": delivery_info},
             "sent_at": time.time_ns() // 1000,  # tells a reused task ID from a write that the ledger has retried
         }
-        attempt = RUNNING_ATTEMPT.get()
-        if attempt is not None and (headers["id"], headers["retries"]) == (attempt.task_id, attempt.retries + 1):
+        if attempt is not None and is_retry:
             attempt.retry_message = payload
         else:
             send_task(bridge, payload)

@@ -73,7 +73,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Enqueue a task, in the current transaction if there is one."""
         self.validate_task(task)
-        call, run_at = StoredCall.of(task, args, kwargs), task.run_after
+        call = app._rejections.count_error(lambda: StoredCall.of(task, args, kwargs, app._early_limit()))
+        run_at = task.run_after
         if run_at is not None and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
         key, (handler, pool) = new_key(task), registration.route_of(self._settings, task)

@@ -12,6 +12,7 @@ from django.tasks import Task
 from django.tasks.exceptions import InvalidTask
 from django.utils.json import normalize_json
 
+from redrive.domain.payload_size import SizeLimit
 from redrive.errors import PayloadInvalid, UnknownHandler
 from redrive.process.argument_types import read_signature
 
@@ -19,9 +20,12 @@ DECLARED: Final[dict[str, Task]] = {}
 """The tasks that this process has declared for a redrive backend, by module path."""
 
 
-def plain(value: object) -> Any:
+def plain(value: object, limit: SizeLimit) -> Any:
     """Convert a value to JSON types by Django's rules. Dictionary keys become strings, as in a ``JSONField``."""
-    return None if value is None else json.loads(json.dumps(normalize_json(value)))
+    if value is None:
+        return None
+    limit.check_value(value)
+    return json.loads(json.dumps(normalize_json(value)))
 
 
 @dataclass(frozen=True)
@@ -36,10 +40,11 @@ class StoredCall:
     run_after: str | None = None
 
     @classmethod
-    def of(cls, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Self:
+    def of(cls, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any], limit: SizeLimit) -> Self:
         """Describe a call. Raises ``TypeError`` for an argument that is not JSON-serializable."""
         run_after = None if task.run_after is None else task.run_after.isoformat()
-        return cls(task.module_path, plain(args), plain(kwargs), task.queue_name, task.priority, run_after)
+        stored_args, stored_kwargs = plain((args, kwargs), limit)
+        return cls(task.module_path, stored_args, stored_kwargs, task.queue_name, task.priority, run_after)
 
     @classmethod
     def parse(cls, payload: object) -> Self:

@@ -23,8 +23,9 @@ from redrive.contrib.django.backend.results import (
     with_value,
 )
 from redrive.domain.outcome import Category
+from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.domain.signals import NoOp, NoOpInCalledTask, Snooze
-from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
+from redrive.errors import LedgerError, PayloadInvalid, PayloadTooLarge, UnknownHandler
 from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import invalid_result_error
@@ -127,7 +128,9 @@ class QueueHandler:
         if time.monotonic() >= deadline or invalid_result_error(value) is not None:
             return
         try:
-            value = plain(value)
+            value = plain(value, LARGEST_PAYLOAD)
+        except PayloadTooLarge:
+            value = unavailable("it is too large")
         except Exception:  # the task has succeeded regardless
             value = unavailable("it is not JSON-serializable")
         final_result = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
