@@ -17,6 +17,64 @@ BEGIN
 END
 $$;
 
+-- The rules for a row of delivery_state. They are functions because PostgreSQL parses the text of a CHECK constraint
+-- or a WHEN clause again for every statement, whereas PL/pgSQL keeps its expressions for the session.
+-- A disposition is waiting (0), leased (1), delivered (2), no_op (3), dead (4) or cancelled (5).
+
+-- Return whether a row's values are in range and consistent with each other.
+CREATE OR REPLACE FUNCTION {schema}.is_sound_state(disposition smallint, attempt int, max_attempts int, leased_by int,
+                                                   leased_until bigint, started_at bigint, fence bigint, generation int,
+                                                   lane smallint, priority smallint, ambiguous smallint,
+                                                   cancel_requested smallint)
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+  RETURN disposition BETWEEN 0 AND 5 AND attempt BETWEEN 0 AND max_attempts AND max_attempts BETWEEN 1 AND 1000
+     AND (disposition <> 0 OR attempt < max_attempts)
+     AND CASE WHEN disposition = 1 THEN attempt >= 1 AND num_nulls(leased_by, leased_until, started_at) = 0
+              ELSE num_nonnulls(leased_by, leased_until, started_at) = 0 END
+     AND fence >= 0 AND generation >= 0 AND lane BETWEEN 0 AND 2 AND priority BETWEEN 0 AND 3
+     AND ambiguous BETWEEN 0 AND 1 AND cancel_requested BETWEEN 0 AND 1;
+END
+$$;
+
+-- Return whether an update of a sound row to another sound row is a legal state transition. Passing the two
+-- rows whole would double the cost per row.
+CREATE OR REPLACE FUNCTION {schema}.is_legal_change(
+  old_disposition smallint, new_disposition smallint, old_generation int, new_generation int,
+  old_attempt int, new_attempt int, old_max_attempts int, new_max_attempts int, old_fence bigint, new_fence bigint,
+  old_deadline_at bigint, new_deadline_at bigint, old_leased_by int, new_leased_by int, old_hold smallint, new_hold smallint,
+  old_available_at bigint, old_blocked_at bigint, new_started_at bigint, new_last_category text)
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+  IF old_disposition > 1 THEN
+    -- Only a replay changes a finished delivery. It starts a generation, which may have a new budget.
+    RETURN old_disposition = 4 AND new_disposition = 0 AND new_generation = old_generation + 1 AND new_attempt = 0
+       AND new_fence = old_fence;
+  ELSIF new_generation <> old_generation OR new_max_attempts <> old_max_attempts THEN
+    RETURN false;
+  ELSIF old_disposition = 1 THEN
+    -- A lease is extended by its worker, or ends. An attempt that did not succeed may be refunded.
+    RETURN new_fence = old_fence AND new_deadline_at = old_deadline_at
+       AND (new_disposition <> 1 OR new_leased_by = old_leased_by)
+       AND (new_attempt = old_attempt OR (new_attempt = old_attempt - 1 AND new_disposition NOT BETWEEN 1 AND 3));
+  ELSIF new_disposition = 1 THEN
+    -- A lease counts an attempt, and starts between the due time and the deadline.
+    RETURN new_fence = old_fence + 1 AND new_attempt = old_attempt + 1 AND new_deadline_at = old_deadline_at
+       AND old_hold = 0 AND new_hold = 0 AND new_started_at >= old_available_at AND new_started_at < old_deadline_at;
+  ELSIF new_fence <> old_fence OR new_attempt <> old_attempt THEN
+    RETURN false;
+  ELSIF new_disposition = 0 THEN
+    -- The deadline moves back only when a lock or a sequence stops blocking the delivery.
+    RETURN new_deadline_at >= old_deadline_at OR old_blocked_at IS NOT NULL;
+  END IF;
+  -- A waiting delivery ends. If it was never leased, it can expire but not succeed.
+  RETURN new_deadline_at = old_deadline_at
+     AND (new_disposition > 3 OR old_fence <> 0
+          OR (new_disposition = 3 AND new_last_category IS NOT DISTINCT FROM 'expired'));
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.is_sound_state, {schema}.is_legal_change TO PUBLIC;   -- every writer calls them
+
 -- Record a duplicate enqueue only if its delivery still exists, and lock the delivery against deletion until commit. If
 -- ledger retention has already locked the row, skip the record, so that neither transaction waits.
 CREATE OR REPLACE FUNCTION {schema}.keep_repeated() RETURNS trigger LANGUAGE plpgsql
