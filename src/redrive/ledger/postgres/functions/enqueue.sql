@@ -1,5 +1,6 @@
 -- The public SQL API (docs/reference/sql.md): enqueue or publish from any language with one SELECT in your transaction.
 -- Invalid input raises SQLSTATE 22023. A conflict or a refusal raises too, because a caller may ignore the result.
+-- Functions that pass a payload through several queries use generic plans, because each custom plan would copy it.
 
 -- Enqueue one job. decided is created, or duplicate if the job already exists.
 CREATE OR REPLACE FUNCTION {schema}.enqueue(handler text, payload json DEFAULT NULL, key json DEFAULT NULL,
@@ -27,7 +28,8 @@ $$;
 -- Enqueue a batch, given as an array of objects whose fields are enqueue()'s arguments. An item that is invalid,
 -- in conflict or refused fails the whole call. delay is seconds or an interval string. at must include a time zone.
 CREATE OR REPLACE FUNCTION {schema}.enqueue_many(items json, environment text DEFAULT NULL)
-RETURNS TABLE (n integer, delivery_id text, decided text, room_in double precision) LANGUAGE plpgsql AS $$
+RETURNS TABLE (n integer, delivery_id text, decided text, room_in double precision) LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   batch record;
 BEGIN
@@ -54,7 +56,7 @@ BEGIN
   )
   SELECT (SELECT '[' || string_agg(k.kind, ',' ORDER BY k.k) || ']' FROM kinds AS k) AS kinds,
          array_agg(s.k ORDER BY s.n) AS kind, array_agg(s.n ORDER BY s.n) AS calls,
-         json_agg(s.key_shown ORDER BY s.n)::text AS keys, array_agg(s.id ORDER BY s.n) AS ids,
+         json_agg(s.key_shown ORDER BY s.n)::text AS keys,
          string_agg(s.id, decode('', 'hex') ORDER BY s.n) AS id_bytes,
          string_agg(s.hash, decode('', 'hex') ORDER BY s.n) AS hashes,
          string_agg(s.body, decode('', 'hex') ORDER BY s.n) AS bodies, array_agg(s.stop ORDER BY s.n) AS ends,
@@ -64,7 +66,7 @@ BEGIN
   INTO batch FROM sized AS s;
   IF batch.calls IS NOT NULL THEN
     RETURN QUERY
-    SELECT a.ord, {schema}.to_text('dlv', batch.ids[a.ord]),
+    SELECT a.ord, {schema}.to_text('dlv', substr(batch.id_bytes, 16 * a.ord - 15, 16)),
            {schema}.require_accepted(a.decided, {schema}.room_of(a.info), a.ord, 'item ' || a.ord), NULL::double precision
     FROM {schema}.accept(environment, batch.kinds, batch.kind, batch.calls, batch.keys, batch.id_bytes, batch.hashes,
                          batch.bodies, batch.ends, batch.policies, 'sql', {schema}.producer(),
@@ -86,7 +88,8 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             on_dead text DEFAULT NULL, channels text[] DEFAULT NULL,
                                             priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
                                             debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
-RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1
+SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
   SELECT p.event_id,
@@ -100,7 +103,8 @@ $$;
 
 -- Publish a batch, given as an array of objects whose fields are publish()'s arguments. body is a string.
 CREATE OR REPLACE FUNCTION {schema}.publish_many(items json, environment text DEFAULT NULL)
-RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql AS $$
+RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
   SELECT p.n, p.event_id, {schema}.require_accepted(p.decided, p.room_in, p.n, 'item ' || p.n), p.deliveries, p.room_in
@@ -136,7 +140,8 @@ CREATE OR REPLACE FUNCTION {schema}.try_publish(event_type text, payload json DE
                                                 on_dead text DEFAULT NULL, channels text[] DEFAULT NULL,
                                                 priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
                                                 debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
-RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   event record;
 BEGIN
@@ -155,7 +160,8 @@ END
 $$;
 
 CREATE OR REPLACE FUNCTION {schema}.try_publish_many(items json, environment text DEFAULT NULL)
-RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql AS $$
+RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   batch record;
 BEGIN

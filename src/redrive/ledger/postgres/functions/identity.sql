@@ -185,26 +185,6 @@ $$;
 
 -- Keys as JSON.
 
--- Decode a quoted JSON string to bytes. text cannot store U+0000, so the pieces between NULs are decoded separately.
-CREATE OR REPLACE FUNCTION {schema}.json_string_bytes(token text, what text DEFAULT 'the payload') RETURNS bytea
-LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
-DECLARE
-  inner_text text := substr(token, 2, length(token) - 2);
-  slash      text := chr(92);
-BEGIN
-  IF strpos(inner_text, slash) = 0 THEN
-    RETURN {schema}.utf8(inner_text);
-  END IF;
-  -- From here on every backslash begins an escape.
-  inner_text := replace(inner_text, slash || slash, slash || 'u005c');
-  IF inner_text ~* replace('@@ud[89ab]..(?!@@ud[c-f])|(?<!@@ud[89ab]..)@@ud[c-f]', '@', slash) THEN
-    PERFORM {schema}.bad_input(what || ' contains a lone surrogate, which is invalid Unicode');
-  END IF;
-  RETURN (SELECT string_agg({schema}.utf8(('"' || piece || '"')::json #>> '{}'), decode('00', 'hex') ORDER BY n)
-          FROM unnest(string_to_array(inner_text, slash || 'u0000')) WITH ORDINALITY AS u(piece, n));
-END
-$$;
-
 -- Strip the surrounding whitespace that the json type preserves.
 CREATE OR REPLACE FUNCTION {schema}.bare(value json) RETURNS text LANGUAGE sql STABLE STRICT PARALLEL SAFE AS $$
   SELECT btrim(value::text, ' ' || chr(9) || chr(10) || chr(13))
@@ -255,10 +235,11 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.key_of(key json, param text DEFAULT 'key') RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 DECLARE
-  token   text := {schema}.bare(key);
+  token   text;
   parts   text[];
   encoded bytea;
 BEGIN
+  token := {schema}.bare({schema}.small_argument(key, param));
   IF left(token, 1) = '[' THEN
     parts := ARRAY(SELECT {schema}.bare(p) FROM json_array_elements(key) AS p);
   ELSE

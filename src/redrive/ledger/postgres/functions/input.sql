@@ -10,7 +10,7 @@ DECLARE
   controls text := '[' || chr(1) || '-' || chr(31) || chr(127) || '-' || chr(159) || chr(8232) || '-' || chr(8238)
                        || chr(8294) || '-' || chr(8297) || ']';
 BEGIN
-  IF value COLLATE "C" ~ '^[A-Za-z0-9_.:-]{1,200}$' THEN
+  IF octet_length(value) <= 200 AND value COLLATE "C" ~ '^[A-Za-z0-9_.:-]+$' THEN
     RETURN;
   ELSIF value IS NULL OR value = '' THEN
     PERFORM {schema}.bad_input(param || ' must not be empty', 'use 1 to 200 characters');
@@ -27,7 +27,7 @@ $$;
 -- Validate a handler name.
 CREATE OR REPLACE FUNCTION {schema}.check_slug(value text, param text) RETURNS void LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-  IF value COLLATE "C" ~ '^[A-Za-z0-9_][A-Za-z0-9_.:-]{0,199}$' THEN
+  IF octet_length(value) <= 200 AND value COLLATE "C" ~ '^[A-Za-z0-9_][A-Za-z0-9_.:-]*$' THEN
     RETURN;
   END IF;
   PERFORM {schema}.check_label(value, param);
@@ -47,16 +47,32 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.check_size(bytes bigint, what text) RETURNS void LANGUAGE plpgsql STABLE AS $$
-DECLARE
-  most bigint := coalesce(nullif(current_setting('redrive.max_payload_bytes', true), '')::bigint, 1048576);
+CREATE OR REPLACE FUNCTION {schema}.max_payload_bytes() RETURNS bigint LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(current_setting('redrive.max_payload_bytes', true), '')::bigint, 1048576)
+$$;
+
+-- Reject a payload that exceeds the limit. is_partial means that only a part of it has been counted.
+CREATE OR REPLACE FUNCTION {schema}.refuse_payload_size(bytes bigint, what text, is_partial boolean) RETURNS void
+LANGUAGE sql AS $$
+  SELECT {schema}.bad_input(
+    format('%s is %s%s bytes, the limit is %s', what, CASE WHEN is_partial THEN 'at least ' END, bytes,
+           {schema}.max_payload_bytes()),
+    'send a reference to the data, or raise the setting redrive.max_payload_bytes')
+$$;
+
+-- Return an argument other than a payload, unless it is too long to be worth parsing. The longest valid one is a key
+-- of 4096 bytes, each written as an escape of six.
+CREATE OR REPLACE FUNCTION {schema}.small_argument(value json, param text) RETURNS json
+LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 BEGIN
-  IF bytes > most THEN
-    PERFORM {schema}.bad_input(what || ' is ' || bytes || ' bytes, the limit is ' || most,
-      'send a reference to the data, or raise the setting redrive.max_payload_bytes');
+  IF octet_length(value::text) > 32768 THEN
+    PERFORM {schema}.bad_input(param || ' is longer than 32768 bytes of JSON', 'shorten it, and send data in the payload');
   END IF;
+  RETURN value;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.max_payload_bytes, {schema}.refuse_payload_size, {schema}.small_argument
+  TO PUBLIC;   -- see submit.sql
 
 -- Convert a timestamp to microseconds since the Unix epoch.
 CREATE OR REPLACE FUNCTION {schema}.instant_us(value timestamptz, param text) RETURNS bigint
@@ -124,14 +140,18 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.bytes_of(member json, param text) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.bytes_of(member json, param text) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  least_bytes CONSTANT bigint := (octet_length(member::text) - 2) / 6;    -- if every byte is written as an escape
 BEGIN
   IF member IS NULL OR json_typeof(member) = 'null' THEN
     RETURN NULL;
   ELSIF json_typeof(member) <> 'string' THEN
     PERFORM {schema}.bad_input(param || ' must be a string', 'use payload to send a JSON value');
+  ELSIF least_bytes > {schema}.max_payload_bytes() THEN
+    PERFORM {schema}.refuse_payload_size(least_bytes, param, true);
   END IF;
-  RETURN {schema}.json_string_bytes({schema}.bare(member), param);
+  RETURN {schema}.json_string_bytes(member::text, param);
 END
 $$;
 
@@ -164,7 +184,7 @@ DECLARE
   member    json;
   omitted   text;
 BEGIN
-  IF json_typeof(given) <> 'object' THEN
+  IF json_typeof({schema}.small_argument(given, param)) <> 'object' THEN
     PERFORM {schema}.bad_input(param || ' must be an object',
                                'pass retry policy fields, for example {"max_attempts": 5}');
   END IF;
@@ -241,34 +261,44 @@ BEGIN
 END
 $$;
 
--- Split a batch into items with their field names and values. Reject unknown and duplicate fields.
+-- Split a batch into items with their field names and values. Reject unknown, duplicate and oversized fields.
 CREATE OR REPLACE FUNCTION {schema}.batch_of(items json, known text[])
 RETURNS TABLE (n integer, place text, members text[], vals json[]) LANGUAGE plpgsql AS $$
 DECLARE
-  safe   json;
-  hidden text;
+  has_nul boolean := false;
+  objects json[];
+  checked json;    -- an assignment is faster than PERFORM
 BEGIN
-  SELECT w.safe, w.hidden INTO safe, hidden FROM {schema}.without_nul(items, 'items') AS w;
-  IF safe IS NULL OR json_typeof(safe) <> 'array' THEN
+  IF items IS NULL OR json_typeof(items) <> 'array' THEN
     PERFORM {schema}.bad_input('items must be an array', 'pass an array of objects');
+  ELSIF strpos(items::text, chr(92) || 'u') > 0 THEN
+    items := {schema}.hide_nul(items::text, 'items');
+    has_nul := strpos(items::text, chr(92) || 'u0001') > 0;
   END IF;
-  FOR n, members, vals IN
-    SELECT a.o, array_agg(e.key), array_agg(CASE hidden WHEN '' THEN e.value
-                                            ELSE replace(e.value::text, hidden, chr(92) || 'u0000')::json END)
-    FROM json_array_elements(safe) WITH ORDINALITY AS a(item, o)
-    LEFT JOIN LATERAL json_each(CASE json_typeof(a.item) WHEN 'object' THEN a.item END) AS e ON true
-    GROUP BY a.o ORDER BY a.o
-  LOOP
+  -- The json functions allocate memory for every nested value. In one query, they would both hold it at once.
+  objects := ARRAY(SELECT json_array_elements(items));
+  items := NULL;    -- frees the copy that hide_nul made
+  FOR i IN 1 .. cardinality(objects) LOOP
+    n := i;
+    SELECT array_agg(e.key), array_agg(e.value) INTO members, vals
+    FROM json_each(CASE json_typeof(objects[n]) WHEN 'object' THEN objects[n] END) AS e;
     place := 'item ' || n || ': ';
-    IF members = '{NULL}' THEN
+    IF members IS NULL THEN
       PERFORM {schema}.bad_input(place || 'expected a non-empty object',
                                  'the fields are ' || array_to_string(known, ', '));
     ELSIF NOT members <@ known THEN
-      PERFORM {schema}.bad_input(place || 'unknown field', 'the fields are ' ||
-                                 array_to_string(known, ', '));
-    ELSIF (SELECT count(DISTINCT m) FROM unnest(members) AS m) < cardinality(members) THEN
-      PERFORM {schema}.bad_input(place || 'duplicate field');
+      PERFORM {schema}.bad_input(place || 'unknown field', 'the fields are ' || array_to_string(known, ', '));
     END IF;
+    FOR field IN 1 .. cardinality(members) LOOP
+      IF array_position(members, members[field]) < field THEN
+        PERFORM {schema}.bad_input(place || 'duplicate field');
+      ELSIF has_nul THEN
+        vals[field] := {schema}.restore_nul(vals[field]::text);
+      END IF;
+      IF members[field] NOT IN ('payload', 'body') THEN
+        checked := {schema}.small_argument(vals[field], place || members[field]);
+      END IF;
+    END LOOP;
     RETURN NEXT;
   END LOOP;
 END
@@ -332,8 +362,7 @@ BEGIN
     id := {schema}.first_stored_id({schema}.possible_ids(handler, tenant, key), id, false);
   END IF;
   key_shown := {schema}.key_text(key);
-  body := {schema}.utf8({schema}.canonical_json(payload, place || 'the payload'));
-  PERFORM {schema}.check_size(octet_length(body), place || 'the payload');
+  body := {schema}.utf8({schema}.canonical_text(payload, place || 'the payload', true, {schema}.max_payload_bytes()));
   hash := {schema}.payload_hash('application/json', body);
   envelope := coalesce(envelope, 1);
   kind := json_build_object('handler', handler, 'tenant', tenant, 'scope', scope, 'destination', destination,
@@ -354,14 +383,16 @@ BEGIN
     PERFORM {schema}.bad_input(place || 'exactly one of payload and body is required',
                                'use payload for a JSON value, or body for raw bytes');
   ELSIF payload IS NOT NULL THEN
-    RETURN {schema}.utf8({schema}.canonical_json(payload, place || 'the payload'));
+    RETURN {schema}.utf8({schema}.canonical_text(payload, place || 'the payload', true, {schema}.max_payload_bytes()));
+  ELSIF octet_length(body) > {schema}.max_payload_bytes() THEN
+    PERFORM {schema}.refuse_payload_size(octet_length(body), place || 'the payload', false);
   ELSIF is_json THEN
     BEGIN
       value := convert_from(body, 'UTF8')::json;
     EXCEPTION WHEN character_not_in_repertoire OR invalid_text_representation OR statement_too_complex THEN
       PERFORM {schema}.bad_input(place || 'the body is not JSON in UTF-8', 'send JSON, or set another content_type');
     END;
-    PERFORM {schema}.canonical_json(value, place || 'the body', false);
+    PERFORM {schema}.canonical_text(value, place || 'the body', false, NULL);
   END IF;
   RETURN body;
 END
@@ -372,7 +403,7 @@ CREATE OR REPLACE FUNCTION {schema}.event_of(event_type text, payload json, even
                                              OUT head text, OUT id bytea, OUT hash bytea, OUT bytes bytea)
 LANGUAGE plpgsql AS $$
 DECLARE
-  media        text := lower(btrim(split_part(content_type, ';', 1)));
+  media        text := lower(btrim(split_part(left(content_type, 200), ';', 1)));
   possible_ids bytea[];
   hex_ids      text[];  -- for merge_http_job
 BEGIN
@@ -386,7 +417,6 @@ BEGIN
     PERFORM {schema}.bad_input(place || 'the content type is invalid', 'for example application/json');
   END IF;
   bytes := {schema}.body_of(payload, body, media = 'application/json' OR right(media, 5) = '+json', place);
-  PERFORM {schema}.check_size(octet_length(bytes), place || 'the payload');
   id := {schema}.event_id(tenant, {schema}.key_of(event_id, place || 'event_id'));
   IF {schema}.has_legacy_ids() THEN
     possible_ids := {schema}.possible_ids(NULL, tenant, event_id);
@@ -457,8 +487,9 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.with_sequence(head text, sequence json, on_dead text, place text) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-  name CONSTANT text := CASE WHEN {schema}.bare(sequence) COLLATE "C" ~ '^(0|-?[1-9][0-9]*)$' THEN {schema}.bare(sequence)
-                             ELSE {schema}.text_of(sequence, place || 'sequence') END;
+  token CONSTANT text := {schema}.bare({schema}.small_argument(sequence, place || 'sequence'));
+  name  CONSTANT text := CASE WHEN token COLLATE "C" ~ '^(0|-?[1-9][0-9]*)$' THEN token
+                              ELSE {schema}.text_of(sequence, place || 'sequence') END;
 BEGIN
   IF on_dead NOT IN ('continue', 'block') THEN
     PERFORM {schema}.bad_input(place || 'on_dead must be continue or block');
@@ -481,7 +512,7 @@ DECLARE
 BEGIN
   IF channels IS NULL OR json_typeof(channels) = 'null' THEN
     RETURN head;
-  ELSIF json_typeof(channels) <> 'array' THEN
+  ELSIF json_typeof({schema}.small_argument(channels, place || 'channels')) <> 'array' THEN
     PERFORM {schema}.bad_input(place || 'channels must be an array of names', 'for example ["project-42"]');
   END IF;
   names := ARRAY(SELECT DISTINCT {schema}.text_of(c, place || 'channels') COLLATE "C" FROM json_array_elements(channels) c
