@@ -105,7 +105,9 @@ DECLARE
   first_hops constant int := c.hops;
   rest       int := quota;
   is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
-  tops_up    boolean := false;             -- the first step served all of its 80 flows, and reached no limit
+  gated_turn constant int := greatest(1, quota / 80);   -- deliveries per turn, if limits may apply
+  width      constant int := greatest(80, (quota + gated_turn - 1) / gated_turn);   -- one step can fill the quota
+  tops_up    boolean := false;             -- the first step served at least 80 deliveries, and reached no limit
   spread     int;                          -- tenants, or flows of one tenant, examined per step
   step       record;                       -- the step's flows: see turns
   states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over
@@ -121,7 +123,7 @@ DECLARE
   served     int; last_share bigint; last_left int;
 BEGIN
   LOOP
-    spread := CASE WHEN NOT c.gated OR is_narrow THEN least(512, rest) WHEN tops_up THEN least(80, rest) ELSE 80 END;
+    spread := CASE WHEN NOT c.gated OR is_narrow THEN least(512, rest) WHEN tops_up THEN least(80, rest) ELSE width END;
     step := {schema}.turns(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
     EXIT WHEN step.f_share IS NULL;        -- other workers have claimed everything
 
@@ -158,8 +160,8 @@ BEGIN
     -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
     amount := CASE WHEN may_bind THEN {schema}.passable(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
     dealt := {schema}.deal(step.f_share, weights, states, first_share, left_over, amount,
-                           greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
-                           step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
+                           CASE WHEN c.gated THEN gated_turn ELSE greatest(1, rest / spread) END, step.circle AND is_first,
+                           step.f_head IS NOT NULL AND (NOT c.gated OR (1 >= ALL (states) AND 1 = ALL (weights))));
 
     -- Limits of single tenants are usually lower than the claim's size, but higher than each tenant's quota.
     IF may_bind AND amount = rest AND array_to_string(limits, '') NOT LIKE '%+%' THEN
@@ -218,7 +220,7 @@ BEGIN
         SELECT sum(t.n) FROM unnest(counts[1:served], step.f_share[1:served]) t (n, share) WHERE t.share = last_share))
       END;
     END IF;
-    IF c.room > 0 OR c.gated OR step.f_head IS NULL THEN
+    IF c.room > 0 OR step.f_head IS NULL OR (c.gated AND counts <> dealt.f_quota) THEN
       c := {schema}.note_flows(c, of_route, of_lane, step.f_share, step.f_flow, step.f_several, states, limits,
                                dealt.f_quota, counts, rest <= 0);
     END IF;

@@ -10,11 +10,15 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.named_gates_of(of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
-  FROM (VALUES (0::smallint, ''), (1::smallint, of_handler), (2::smallint, of_destination), (3::smallint, of_tenant),
-               (3::smallint, of_handler || chr(31) || of_tenant),
-               (4::smallint, (SELECT d.credential FROM {schema}.destination d
-                              WHERE d.destination_id = of_destination AND of_handler = 'webhook'
-                                AND (SELECT max(x.kind) FROM {schema}.gate x) = 4))) v (kind, name)
+  -- A VALUES list would compile its expressions again for every delivery.
+  FROM (SELECT 0::smallint, ''
+        UNION ALL SELECT 1::smallint, of_handler
+        UNION ALL SELECT 2::smallint, of_destination
+        UNION ALL SELECT 3::smallint, of_tenant
+        UNION ALL SELECT 3::smallint, of_handler || chr(31) || of_tenant
+        UNION ALL SELECT 4::smallint, d.credential FROM {schema}.destination d
+                  WHERE d.destination_id = of_destination AND of_handler = 'webhook'
+                    AND (SELECT max(x.kind) FROM {schema}.gate x) = 4) v (kind, name)
   -- Inherited gates come and go faster than statistics. With a join, a plan made for few gates would read them all.
   CROSS JOIN LATERAL (SELECT g.* FROM {schema}.gate g WHERE g.kind = v.kind AND g.name = v.name OFFSET 0) g
   WHERE v.kind >= (SELECT min(x.kind) FROM {schema}.gate x)   -- evaluated once, like the maximum
@@ -28,10 +32,12 @@ $$;
 -- Return the scopes of a delivery that can inherit limits, and the names of their templates.
 CREATE OR REPLACE FUNCTION {schema}.inheriting_scopes(of_handler text, of_destination text, of_tenant text)
 RETURNS TABLE (kind smallint, name text, template text) LANGUAGE sql IMMUTABLE AS $$
-  SELECT v.*
-  FROM (VALUES (3::smallint, of_tenant, '*'), (3::smallint, of_handler || chr(31) || of_tenant, of_handler || chr(31) || '*'),
-               (2::smallint, of_destination, '*')) v (kind, name, template)
-  WHERE CASE v.kind WHEN 2 THEN of_handler = 'webhook' ELSE {schema}.inherits_limits(of_tenant) END
+  SELECT 3::smallint, of_tenant, '*' WHERE {schema}.inherits_limits(of_tenant)
+  UNION ALL
+  SELECT 3::smallint, of_handler || chr(31) || of_tenant, of_handler || chr(31) || '*'
+  WHERE {schema}.inherits_limits(of_tenant)
+  UNION ALL
+  SELECT 2::smallint, of_destination, '*' WHERE of_handler = 'webhook'
 $$;
 
 -- Return a delivery's gates without the inherited ones. They include that of its Django queue: see domain/pools.py.
@@ -72,47 +78,57 @@ LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
   left_out jsonb := nullif(current_setting('redrive.without', true), '');
-  seqs bigint[]; handlers text[]; templates text[];
+  seqs     bigint[] := f_share;
+  handlers text[]; destinations text[]; tenants text[]; templates text[];
+  scope    record;
 BEGIN
-  SELECT array_agg(coalesce(x.state, 0) ORDER BY c.o), array_agg(coalesce(x.weight, 1) ORDER BY c.o),
-         array_agg(x.limits ORDER BY c.o), array_agg(x.opens_at ORDER BY c.o), array_agg(x.seq ORDER BY c.o),
-         array_agg(DISTINCT x.handler COLLATE "C")
-  INTO states, weights, limits, opens, seqs, handlers
-  FROM unnest(f_share, f_flow) WITH ORDINALITY c (share, flow, o)
-  LEFT JOIN LATERAL (
-    SELECT CASE WHEN count(d.handler) = 0 THEN 3
-                WHEN left_out IS NOT NULL AND bool_or(left_out -> d.handler ? d.destination
-                                                      OR left_out -> (d.handler || '/tenant') ? d.tenant) THEN 2 ELSE
-             max(CASE WHEN g.paused_until > now_us OR g.blocked_until > now_us
-                        OR (g.breaker > 0 AND g.breaker_until > now_us)
-                        OR (g.breaker = 2 AND (SELECT s.leased_until FROM {schema}.delivery_state s
-                                               WHERE s.seq = g.probe_seq AND s.fence = g.probe_fence
-                                                 AND s.disposition + 0 = 1) > now_us) THEN 2
-                      WHEN g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL OR g.breaker > 0 THEN 1
-                      ELSE 0 END) END AS state,
-           max(CASE WHEN g.kind = 3 THEN g.weight END) AS weight,
-           string_agg(CASE WHEN g.breaker = 1 AND g.probe_seq IS NOT NULL THEN '+' ELSE '' END || g.gate::text, ','
-                      ORDER BY g.gate)
-             FILTER (WHERE g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL OR g.breaker > 0) AS limits,
-           max(greatest(CASE WHEN g.paused_until > now_us THEN g.paused_until ELSE 0 END,
-                        CASE WHEN g.blocked_until > now_us THEN g.blocked_until ELSE 0 END,
-                        CASE WHEN g.breaker > 0 AND g.breaker_until > now_us THEN g.breaker_until ELSE 0 END,
-                            CASE WHEN g.breaker = 2 THEN (SELECT s.leased_until FROM {schema}.delivery_state s
-                                                          WHERE s.seq = g.probe_seq AND s.fence = g.probe_fence
-                                                            AND s.disposition + 0 = 1) END))
-             AS opens_at,
-           max(d.seq) AS seq, max(d.handler COLLATE "C") AS handler
-    FROM (
-      SELECT d.seq, d.handler, d.destination, d.tenant
-      FROM (SELECT s.seq FROM {schema}.delivery_state s
-            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = of_route AND s.lane = of_lane
-              AND s.share = c.share AND s.flow BETWEEN c.flow AND c.flow AND NOT solo
-            ORDER BY s.flow DESC, s.priority DESC LIMIT 1) s
-      JOIN {schema}.delivery d ON d.seq = s.seq
-      UNION ALL
-      SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo
-    ) d LEFT JOIN LATERAL {schema}.own_gates_of(d.seq, d.handler, d.destination, d.tenant) g ON true
-  ) x ON true;
+  IF NOT solo THEN
+    seqs := ARRAY(
+      SELECT (SELECT s.seq FROM {schema}.delivery_state s
+              WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = of_route AND s.lane = of_lane
+                AND s.share = f.share AND s.flow BETWEEN f.flow AND f.flow
+              ORDER BY s.flow DESC, s.priority DESC LIMIT 1)
+      FROM unnest(f_share, f_flow) f (share, flow));
+  END IF;
+  SELECT array_agg(d.handler), array_agg(d.destination), array_agg(d.tenant),
+         array_agg(CASE WHEN d.handler IS NULL THEN 3
+                        WHEN left_out IS NULL THEN 0
+                        WHEN left_out -> d.handler ? d.destination OR left_out -> (d.handler || '/tenant') ? d.tenant THEN 2
+                        ELSE 0 END)
+  INTO handlers, destinations, tenants, states
+  FROM unnest(seqs) f (seq)
+  LEFT JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d ON true;
+  weights := array_fill(1, ARRAY[cardinality(seqs)]);
+  limits := array_fill(NULL::text, ARRAY[cardinality(seqs)]);
+  opens := array_fill(0, ARRAY[cardinality(seqs)]);
+
+  -- Most flows have no gate of their own, so this loop costs less than aggregating the gates of each flow.
+  FOR scope IN
+    SELECT f.position, g.kind, g.gate, g.weight,
+           g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL OR g.breaker > 0 AS is_limited,
+           CASE WHEN g.breaker = 1 AND g.probe_seq IS NOT NULL THEN '+' END AS probe_mark,
+           greatest(g.paused_until, g.blocked_until, CASE WHEN g.breaker > 0 THEN g.breaker_until END,
+                    CASE WHEN g.breaker = 2 THEN (SELECT s.leased_until FROM {schema}.delivery_state s
+                                                  WHERE s.seq = g.probe_seq AND s.fence = g.probe_fence
+                                                    AND s.disposition + 0 = 1) END) AS opens_at
+    FROM unnest(seqs, handlers, destinations, tenants) WITH ORDINALITY f (seq, handler, destination, tenant, position)
+    CROSS JOIN LATERAL {schema}.own_gates_of(f.seq, f.handler, f.destination, f.tenant) g
+    WHERE f.handler IS NOT NULL
+    ORDER BY g.gate
+  LOOP
+    IF scope.kind = 3 THEN
+      weights[scope.position] := greatest(weights[scope.position], scope.weight);
+    END IF;
+    IF scope.is_limited THEN
+      states[scope.position] := greatest(states[scope.position], 1);
+      limits[scope.position] := concat_ws(',', limits[scope.position], concat(scope.probe_mark, scope.gate));
+    END IF;
+    IF scope.opens_at > now_us THEN
+      states[scope.position] := 2;
+      opens[scope.position] := greatest(opens[scope.position], scope.opens_at);
+    END IF;
+  END LOOP;
+
   templates := {schema}.templates_of(handlers);
   IF templates <> '{}' THEN
     SELECT i.* INTO states, limits, opens FROM {schema}.inherit_limits(templates, seqs, now_us, states, limits, opens) i;
@@ -143,9 +159,10 @@ BEGIN
     c.open_at := least(c.open_at, (SELECT min(nullif(f.at, 0)) FROM unnest(states, opens) f (state, at) WHERE f.state = 2));
   END IF;
   IF 1 = ANY (states) THEN
-    needed := ARRAY(SELECT DISTINCT u.gate::bigint
-                    FROM unnest(limits, states) f (limits, state), unnest(string_to_array(f.limits, ',')) u (gate)
-                    WHERE f.state = 1 AND u.gate::bigint <> ALL (c.gates) ORDER BY 1);
+    needed := ARRAY(SELECT DISTINCT u.gate
+                    FROM (SELECT unnest(string_to_array(f.limits, ',')::bigint[])
+                          FROM unnest(limits, states) f (limits, state) WHERE f.state = 1) u (gate)
+                    WHERE u.gate <> ALL (c.gates) ORDER BY 1);
   END IF;
   IF needed <> '{}' THEN
     began := {schema}.clock_us();
@@ -158,9 +175,12 @@ BEGIN
     END IF;
     c.waited_us := c.waited_us + {schema}.clock_us() - began;
     c.now_us := greatest(c.now_us, {schema}.clock_us());
-    SELECT array_agg(n.gate), array_agg(coalesce(r.room, 0)), array_agg(r.free_count), array_agg(r.waiters)
+    -- A gate that could not be locked has no room.
+    SELECT array_agg(r.gate), array_agg(r.room), array_agg(r.free_count), array_agg(r.waiters)
     INTO needed, rooms, free_counts, waiters
-    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms(locked, c.now_us, c.room) r ON r.gate = n.gate;
+    FROM (SELECT r.* FROM {schema}.gate_rooms(locked, c.now_us, c.room) r
+          UNION ALL
+          SELECT n.gate, 0, NULL, NULL FROM unnest(needed) n (gate) WHERE needed <> locked AND n.gate <> ALL (locked)) r;
     c.gates := c.gates || needed;
     c.gate_rooms := c.gate_rooms || rooms;
     c.gate_used := c.gate_used || array_fill(0, ARRAY[cardinality(needed)]);
@@ -251,7 +271,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   rooms int[] := c.gate_rooms;
   used  int[] := c.gate_used;
-  seqs  bigint[]; own_limits text[]; own text; gate bigint; at int;
+  seqs  bigint[]; own_limits text[]; gate bigint; at int;
 BEGIN
   FOR i IN 1 .. cardinality(flows) LOOP
     flows[i] := flows[i] # shares[i];      -- see claim_parking.sql
@@ -260,12 +280,10 @@ BEGIN
   FROM (SELECT s.seq, limits[array_position(flows, s.flow # s.share)] FROM {schema}.delivery_state s
         WHERE s.ctid = ANY (places) OFFSET 0) x (seq, limits)
   WHERE x.limits IS NOT NULL;
-  FOREACH own IN ARRAY coalesce(own_limits, '{}') LOOP
-    FOREACH gate IN ARRAY string_to_array(own, ',')::bigint[] LOOP
-      at := array_position(c.gates, gate);
-      rooms[at] := rooms[at] - 1;
-      used[at] := used[at] + 1;
-    END LOOP;
+  FOREACH gate IN ARRAY coalesce(string_to_array(array_to_string(own_limits, ','), ',')::bigint[], '{}') LOOP
+    at := array_position(c.gates, gate);
+    rooms[at] := rooms[at] - 1;
+    used[at] := used[at] + 1;
   END LOOP;
   c.selected := c.selected || places;
   c.room := c.room - cardinality(places);
@@ -289,10 +307,10 @@ SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SE
 DECLARE
   tight bigint[];
 BEGIN
-  tight := ARRAY(SELECT g.gate FROM {schema}.gate g
-                 WHERE g.gate = ANY (of_gates) AND g.concurrency IS NOT NULL
-                   AND (SELECT count(*) > 0 AND (g.waiters IS NOT NULL OR g.concurrency < most + count(*))
-                        FROM {schema}.permit p WHERE p.gate = g.gate AND p.given_away = 0));
+  tight := ARRAY(SELECT p.gate FROM {schema}.permit p WHERE p.gate = ANY (of_gates) AND p.given_away = 0
+                 GROUP BY p.gate
+                 HAVING (SELECT g.concurrency IS NOT NULL AND (g.waiters IS NOT NULL OR g.concurrency < most + count(p.seq))
+                         FROM {schema}.gate g WHERE g.gate = p.gate));
   IF tight <> '{}' THEN
     DELETE FROM {schema}.permit p
     WHERE p.gate = ANY (tight)
@@ -340,6 +358,7 @@ BEGIN
     IF best <> ALL (tight) THEN
       tight := tight || best;
       total := total + g_rooms[best];
+      EXIT WHEN total >= mine;
     END IF;
   END LOOP;
   RETURN greatest(1, least(mine, total));
@@ -352,26 +371,31 @@ CREATE OR REPLACE FUNCTION {schema}.charge(now_us bigint, g_gates bigint[], g_us
                                            p_limits text[], OUT probes bigint[])
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
+DECLARE
+  rate_gates bigint[]; permit_gates bigint[]; has_open_breaker boolean;
 BEGIN
-  UPDATE {schema}.gate x
-  SET tat_ns = greatest(x.tat_ns, now_us * 1000) + g_used[array_position(g_gates, x.gate)] * x.interval_ns
-  WHERE x.gate = ANY (g_gates) AND x.interval_ns IS NOT NULL AND g_used[array_position(g_gates, x.gate)] > 0;
-  IF NOT EXISTS (SELECT FROM {schema}.gate x
-                 WHERE x.gate = ANY (g_gates) AND (x.concurrency IS NOT NULL OR x.breaker > 0)) THEN
-    probes := '{}';
-    RETURN;
+  SELECT array_agg(x.gate) FILTER (WHERE x.interval_ns IS NOT NULL),
+         array_agg(x.gate) FILTER (WHERE x.concurrency IS NOT NULL), bool_or(x.breaker > 0)
+  INTO rate_gates, permit_gates, has_open_breaker
+  FROM {schema}.gate x WHERE x.gate = ANY (g_gates);
+  IF rate_gates IS NOT NULL THEN
+    UPDATE {schema}.gate x
+    SET tat_ns = greatest(x.tat_ns, now_us * 1000) + g_used[array_position(g_gates, x.gate)] * x.interval_ns
+    WHERE x.gate = ANY (rate_gates) AND g_used[array_position(g_gates, x.gate)] > 0;
   END IF;
-  INSERT INTO {schema}.permit (gate, seq, fence)
-  SELECT x.gate, s.seq, s.fence
-  FROM unnest(p_seq, p_limits) r (seq, limits)
-  CROSS JOIN LATERAL unnest(string_to_array(r.limits, ',')) l (gate)
-  -- OFFSET 0 forces one index probe per lease, as in named_gates_of.
-  CROSS JOIN LATERAL (SELECT x.gate FROM {schema}.gate x WHERE x.gate = l.gate::bigint AND x.concurrency IS NOT NULL
-                      OFFSET 0) x
-  JOIN {schema}.delivery_state s ON s.seq = r.seq AND s.disposition + 0 = 1
-  ORDER BY x.gate, s.seq
-  ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0;
-  IF NOT EXISTS (SELECT FROM {schema}.gate x WHERE x.gate = ANY (g_gates) AND x.breaker > 0) THEN
+  IF permit_gates IS NOT NULL THEN
+    INSERT INTO {schema}.permit (gate, seq, fence)
+    SELECT l.gate, s.seq, s.fence
+    FROM (SELECT r.seq, unnest(string_to_array(r.limits, ',')::bigint[])
+          FROM unnest(p_seq, p_limits) r (seq, limits)) l (seq, gate)
+    -- OFFSET 0 forces one index probe per lease, as in named_gates_of.
+    CROSS JOIN LATERAL (SELECT s.seq, s.fence FROM {schema}.delivery_state s
+                        WHERE s.seq = l.seq AND s.disposition + 0 = 1 OFFSET 0) s
+    WHERE l.gate = ANY (permit_gates)
+    ORDER BY l.gate, s.seq
+    ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0;
+  END IF;
+  IF has_open_breaker IS NOT TRUE THEN
     probes := '{}';
     RETURN;
   END IF;

@@ -7,7 +7,7 @@ BEGIN
   RETURN ARRAY(
     SELECT t.kind || t.name
     FROM (SELECT 3::smallint, '*' UNION ALL SELECT 2::smallint, '*'
-          UNION ALL SELECT 3::smallint, h.name || chr(31) || '*' FROM unnest(handlers) h (name)) t (kind, name)
+          UNION ALL SELECT 3::smallint, h.name || chr(31) || '*' FROM unnest(handlers) h (name) GROUP BY h.name) t (kind, name)
     WHERE (SELECT g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL FROM {schema}.gate g
            WHERE g.kind = t.kind AND g.name = t.name));
 END
@@ -29,7 +29,10 @@ DECLARE
 BEGIN
   FOR inherited IN
     WITH scope AS MATERIALIZED (
-      SELECT f.position, s.kind, s.name, chr(30) || s.name AS stored_name, s.template, d.tenant, g.gate, g.is_limited
+      SELECT f.position, s.kind, s.name, chr(30) || s.name AS stored_name, s.template, g.gate, g.is_limited,
+             -- A destination can receive several tenants' events, so its owner chooses the lock.
+             CASE WHEN s.kind = 3 THEN d.tenant WHEN g.gate IS NULL THEN coalesce(
+               (SELECT x.tenant FROM {schema}.destination x WHERE x.destination_id = s.name), s.name) END AS owner
       FROM unnest(seqs, states) WITH ORDINALITY f (seq, state, position)
       CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
       CROSS JOIN LATERAL {schema}.inheriting_scopes(d.handler, d.destination, d.tenant) s
@@ -48,15 +51,17 @@ BEGIN
                          OFFSET 0) own ON true
       CROSS JOIN LATERAL (SELECT own.exempt IS NULL AND own.tokens IS NULL,
                                  own.exempt IS NULL AND own.concurrency IS NULL) i (takes_rate, takes_concurrency)
-      -- A destination can receive several tenants' events, so its owner chooses the lock.
-      WHERE CASE WHEN s.gate IS NULL THEN {schema}.try_inheritance_lock(
-              CASE s.kind WHEN 3 THEN s.tenant
-                ELSE coalesce((SELECT x.tenant FROM {schema}.destination x WHERE x.destination_id = s.name), s.name) END) END
+      WHERE CASE WHEN s.gate IS NULL THEN {schema}.try_inheritance_lock(s.owner) END
       ON CONFLICT (kind, name) DO NOTHING
       RETURNING g.kind, g.name, g.gate, g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL AS is_limited
     )
-    SELECT s.position, coalesce(s.gate, n.gate) AS gate, coalesce(s.is_limited, n.is_limited) AS is_limited
-    FROM scope s LEFT JOIN created n ON n.name = s.stored_name AND n.kind = s.kind
+    -- A join with the created rows would compare every pair.
+    SELECT s.position, coalesce(s.gate, n.gates[at.position]) AS gate,
+           coalesce(s.is_limited, n.are_limited[at.position]) AS is_limited
+    FROM (SELECT array_agg(c.kind || c.name), array_agg(c.gate), array_agg(c.is_limited) FROM created c)
+         n (keys, gates, are_limited)
+    CROSS JOIN scope s
+    CROSS JOIN LATERAL (SELECT array_position(n.keys, s.kind || s.stored_name) OFFSET 0) at (position)
   LOOP
     IF inherited.gate IS NULL THEN
       states[inherited.position] := 2;

@@ -136,8 +136,10 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
                                                     {schema}.item('s', {schema}.utf8(tenant))))
 $$;
 
+-- Claims call this for each tenant, so it encodes the item itself: the planner cannot inline item() around utf8().
 CREATE OR REPLACE FUNCTION {schema}.share_of(tenant text) RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
-  SELECT greatest(1, {schema}.number_of({schema}.derive('share', {schema}.item('s', {schema}.utf8(tenant)))))
+  SELECT greatest(1, {schema}.number_of({schema}.derive('share',
+    decode('73', 'hex') || int8send(octet_length(tenant)::bigint) || {schema}.utf8(tenant))))
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.share_of, {schema}.number_of, {schema}.derive, {schema}.item, {schema}.utf8
 TO PUBLIC;   -- claims call them: see claim_parking.sql
