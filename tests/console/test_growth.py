@@ -1,4 +1,4 @@
-"""Rows read per page do not grow with the ledger. The console benchmark measures time on a million deliveries."""
+"""Rows read per page do not grow with the ledger. The operations benchmark measures time on a million deliveries."""
 
 import json
 import re
@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import psycopg
 import pytest
-from benchmarks.console.pages import pages
+from benchmarks.operations.pages import pages
 from benchmarks.support import ledger_fill
 from starlette.testclient import TestClient
 from tests.support.services.postgres import PostgresServer

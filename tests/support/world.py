@@ -134,6 +134,10 @@ class World:
         self.sweep = self.app.sweeps.run("notes", DUE.replace(year=2026, month=8, day=1)).id
 
     @property
+    def now(self):
+        return self.night.desk.now
+
+    @property
     def address(self):
         """The URL of the API, which starts on first use."""
         if self._address is None:

@@ -129,7 +129,7 @@ def cases(world, tenant):
         "insight.health": [{}, {"tenant": tenant.name}],
         "insight.why": calls_with("target", tenant.dead, tenant.destination, tenant.destination_name),
         "insight.explain": delivery(),
-        "insight.describe_blocks": [{"found": world.app.limits.list(), "now": world.night.desk.now}],
+        "insight.describe_blocks": [{"found": world.app.limits.list(), "now": world.now}],
         "insight.overview": [{}, {"tenant": tenant.name, "lately": "3h"}],
         "diagnose": whole_ledger,
         "show": calls_with("subject", *ids, tenant.batch, tenant.failure, tenant.destination_name),

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 from starlette.testclient import TestClient
 
-from benchmarks.console.fill import FIRST_ORDER
+from benchmarks.operations.fill import FIRST_ORDER
 from benchmarks.scenario import Figures, RunFailed
 from benchmarks.support.delay_proxy import delayed
 from redrive import Redrive
@@ -15,7 +15,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.ledger.queries.criteria import DeliveryFilter
 
 ROUND_TRIP_S = 0.002
-TENANT = "tenant-00001"
+TENANT = "tenant-00099"
 WIDE_FILTERS = (
     *("", "tenant:default", "handler:mail", "since:3h", "state:dead", "state:waiting", "state:cancelled"),
     *("state:dead tenant:default", "state:dead error:ValueError", "state:waiting status:500", "lock:sync"),
@@ -36,7 +36,6 @@ def time_searches(url: str) -> Figures:
                 times.append((time.monotonic() - started_at) * 1000)
                 if expected not in page:
                     raise RunFailed(f"the results of {text!r} do not contain {expected}")
-            print(f"    {median(times):>5.0f} ms {text}", flush=True)
             return times
 
         oldest = app.operations.search(DeliveryFilter(tenant=TENANT), limit=1000).items[-1]

@@ -5,6 +5,7 @@ failure streaks and the handler statistics are filled.
 """
 
 import json
+import random
 import threading
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -13,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import psycopg
 
 from benchmarks.support.ledger_fill import TEMPLATE
-from redrive import DestinationSettings, Redrive
+from redrive import Redrive
 from redrive.domain import identity
 from redrive.domain.delivery import Disposition
 from redrive.domain.histogram import build_histogram
@@ -24,6 +25,9 @@ from redrive.webhooks.saving import new_destination_id
 
 HANDLERS: Final = ("bill", "mail", *(f"job-{number:02}" for number in range(48)))
 INCIDENT_US: Final = 3 * HOUR
+SUBJECT: Final = "acme"
+"""The tenant at which the operations aim. It has a hundredth of the deliveries in each state."""
+EVENT_TYPE: Final = "order.paid"
 FIRST_ORDER: Final = 70_000_000
 """A delivery's ``order_id`` is this number plus its key."""
 SLICES: Final = 12
@@ -36,6 +40,17 @@ DESTINATIONS: Final = """
     FROM unnest(%s::text[], %s::text[], %s::text[]) AS n (id, tenant, name), redrive.destination d
     WHERE d.destination_id = %s
 """
+ENDPOINTS: Final = (
+    """
+    INSERT INTO redrive.subscription (destination_id, filter)
+    SELECT n.id, s.filter FROM unnest(%s::text[]) AS n (id), redrive.subscription s WHERE s.destination_id = %s
+    """,
+    """
+    INSERT INTO redrive.managed_endpoint (destination_id, description, url_credentials, own_signatures, template)
+    SELECT n.id, e.description, e.url_credentials, e.own_signatures, e.template
+    FROM unnest(%s::text[]) AS n (id), redrive.managed_endpoint e WHERE e.destination_id = %s
+    """,
+)
 WORKER: Final = f"""
     INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at, slots)
     VALUES ('benchmark', 'host', 1, '0', %s, redrive.clock_us(), redrive.clock_us() + {DAY}, 100)
@@ -51,18 +66,27 @@ ROWS: Final = """
      FROM generate_series(%(first)s::bigint, %(last)s::bigint) AS n) AS g
     JOIN bench_flow f ON f.cohort = %(cohort)s AND f.place = g.n %% %(flows)s
 """
+PAYLOAD: Final = f"""convert_to('{{"order_id":' || {FIRST_ORDER} + g.n || ',"to":"ada@example.com"}}', 'UTF8')"""
 INSERTS: Final = (
     f"""
+    INSERT INTO redrive.event (event_seq, accepted_at, envelope_version, fan_out, event_id, event_key, event_type,
+                               tenant, content_type, payload_hash, payload)
+    SELECT g.n, g.at, t.envelope_version, 1, substr(sha256(int8send(-g.n)), 1, 16), g.n::text, '{EVENT_TYPE}', f.tenant,
+           t.content_type, sha256({PAYLOAD}), {PAYLOAD}
+    FROM {ROWS}, bench_template t WHERE f.handler = 'webhook' ORDER BY g.n
+    """,
+    f"""
     INSERT INTO redrive.identity (seq, first_seen, delivery_id, payload_hash)
-    SELECT g.n, g.at, substr(sha256(int8send(g.n)), 1, 16), t.payload_hash FROM {ROWS}, bench_template t ORDER BY g.n
+    SELECT g.n, g.at, substr(sha256(int8send(g.n)), 1, 16), sha256({PAYLOAD}) FROM {ROWS} ORDER BY g.n
     """,
     f"""
     INSERT INTO redrive.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
                                   envelope_version, delivery_id, payload_hash, handler, tenant, destination, key,
-                                  content_type, payload)
+                                  content_type, payload, event_seq)
     SELECT g.n, t.policy_version, g.at + t.deadline_at - t.first_due_at, g.at, g.at, t.max_attempts, t.envelope_version,
-           substr(sha256(int8send(g.n)), 1, 16), t.payload_hash, f.handler, f.tenant, f.destination, g.n::text,
-           t.content_type, convert_to('{{"order_id":' || {FIRST_ORDER} + g.n || ',"to":"ada@example.com"}}', 'UTF8')
+           substr(sha256(int8send(g.n)), 1, 16), sha256({PAYLOAD}), f.handler, f.tenant, f.destination, g.n::text,
+           t.content_type, CASE WHEN f.handler <> 'webhook' THEN {PAYLOAD} END,
+           CASE WHEN f.handler = 'webhook' THEN g.n END
     FROM {ROWS}, bench_template t ORDER BY g.n
     """,
     f"""
@@ -124,8 +148,16 @@ class Sizes(NamedTuple):
     dead: int
     failing: int
     tenants: int
-    unavailable: int
-    """Number of destinations that return 503."""
+
+    @classmethod
+    def of(cls, deliveries: int) -> Sizes:
+        """Return the proportions that every ledger has."""
+        return cls(deliveries, dead=deliveries // 10, failing=deliveries * 6 // 100, tenants=deliveries // 100)
+
+    @property
+    def tenant_names(self) -> list[str]:
+        """Every tenant except the subject and ``default``, largest first."""
+        return [f"tenant-{number:05}" for number in range(self.tenants)]
 
 
 @dataclass(frozen=True)
@@ -150,28 +182,44 @@ REJECTED: Final = Ending(Disposition.DEAD, "permanent", "rejected", 1, None, "Ke
 NOT_FOUND: Final = Ending(Disposition.DEAD, "permanent", "http_4xx", 1, 404)
 
 
-def fill(app: Redrive, sizes: Sizes) -> str:
-    """Fill a ledger that ``ledger_fill.prepare`` created, and return the ID of its busiest destination.
+def fill(app: Redrive, sizes: Sizes, *, busiest: str, destination: str, endpoint: str) -> None:
+    """Fill a ledger that ``ledger_fill.prepare`` created.
 
-    In backoff: ``mail`` raises for a fifth of the tenants, and some destinations return 503.
-    Dead letters: ``bill`` is rejected for a tenth of the tenants, and 3% of the destinations return 404.
+    In backoff: ``mail`` raises for a fifth of the tenants, and 3% of the endpoints return 503.
+    Dead letters: ``bill`` is rejected for a tenth of the tenants, and another 3% of the endpoints return 404.
+
+    Args:
+        app: The application.
+        sizes: The size of the ledger.
+        busiest: The default tenant's destination, which receives a tenth of the deliveries.
+        destination: The subject's destination.
+        endpoint: The subject's endpoint, of which every other tenant gets a copy.
     """
-    tenants = [f"tenant-{number:05}" for number in range(sizes.tenants)]
-    bank = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
-    busiest, webhooks = ("webhook", "default", bank), _add_destinations(app.url, bank, tenants)
+    tenants = sizes.tenant_names
+    webhooks = _add_endpoints(app.url, endpoint, tenants)
     jobs = [(HANDLERS[(n + k * 17) % len(HANDLERS)], tenant, "") for n, tenant in enumerate(tenants) for k in range(3)]
-    unavailable, missing = webhooks[:: max(1, len(webhooks) // sizes.unavailable)], webhooks[-1::-33]
+    unavailable, missing = webhooks[1::33], webhooks[2::33]
     broken = {*unavailable, *missing}
-    working = [flow for flow in (*webhooks, *jobs) if flow not in broken and flow[0] not in ("bill", "mail")]
-    delivered = sizes.deliveries - sizes.dead - sizes.failing
+    flows = [*_skewed([*webhooks, *jobs], tenants), *[("webhook", "default", busiest)] * (sizes.tenants * 3 // 4)]
+    random.Random(0).shuffle(flows)
+    working = [flow for flow in flows if flow not in broken and flow[0] not in ("bill", "mail")]
+    own_webhooks = [("webhook", SUBJECT, destination), ("webhook", SUBJECT, endpoint)]
+    own_jobs = [(handler, SUBJECT, "") for handler in HANDLERS[2:4]]
+    dead, failing, delivered = (
+        count // 100 for count in (sizes.dead, sizes.failing, sizes.deliveries - sizes.dead - sizes.failing)
+    )
     incident: list[tuple[Sequence[Flow], Ending, int]] = [
-        ([("bill", tenant, "") for tenant in tenants[::10]], REJECTED, sizes.dead * 9 // 10),
-        (missing, NOT_FOUND, sizes.dead - sizes.dead * 9 // 10),
-        ([("mail", tenant, "") for tenant in tenants[::5]], RAISES, sizes.failing // 2),
-        (unavailable, UNAVAILABLE, sizes.failing - sizes.failing // 2),
-        ([*working, *[busiest] * sizes.tenants], DELIVERED, delivered // 8),
+        ([("bill", tenant, "") for tenant in tenants[::10]], REJECTED, dead * 90),
+        (missing, NOT_FOUND, dead * 9),
+        (own_webhooks, NOT_FOUND, dead * 6 // 10),
+        (own_jobs, REJECTED, dead * 4 // 10),
+        ([("mail", tenant, "") for tenant in tenants[::5]], RAISES, failing * 50),
+        (unavailable, UNAVAILABLE, failing * 49),
+        (own_webhooks, UNAVAILABLE, failing),
+        ([*own_webhooks, *own_jobs], DELIVERED, delivered),
+        (working, DELIVERED, delivered * 12),
     ]
-    history = ([*webhooks, *jobs, *[busiest] * sizes.tenants], DELIVERED, delivered - delivered // 8)
+    history = (flows, DELIVERED, delivered * 87)
     with psycopg.connect(app.url) as connection:
         writer = _Writer(connection, [flows for flows, _, _ in (history, *incident)])
         start = writer.now - INCIDENT_US - SECOND
@@ -184,7 +232,6 @@ def fill(app: Redrive, sizes: Sizes) -> str:
         connection.execute(STREAKS)
         connection.execute(ORDER_KEYS)
         connection.execute(WORKER, (json.dumps([[handler, 1] for handler in ("webhook", TEMPLATE, *HANDLERS)]),))
-    return bank
 
 
 def store_statistics(app: Redrive) -> None:
@@ -201,12 +248,20 @@ def store_statistics(app: Redrive) -> None:
         connection.execute("VACUUM (ANALYZE) redrive.handler_period")
 
 
-def _add_destinations(url: str, original: str, tenants: Sequence[str]) -> list[Flow]:
-    """Give each tenant a copy of a destination. Every second copy has the same name."""
+def _skewed(flows: Sequence[Flow], tenants: Sequence[str]) -> list[Flow]:
+    """Repeat the flows of the first tenth of the tenants, in inverse proportion to the tenant's rank."""
+    weights = {tenant: max(1, len(tenants) // (10 * rank)) for rank, tenant in enumerate(tenants, 1)}
+    return [flow for flow in flows for _ in range(weights[flow[1]])]
+
+
+def _add_endpoints(url: str, original: str, tenants: Sequence[str]) -> list[Flow]:
+    """Give each tenant a copy of an endpoint. Every second copy has the same name."""
     ids = [new_destination_id() for _ in tenants]
     names = ["orders" if number % 2 else f"hooks-{number}" for number in range(len(tenants))]
     with psycopg.connect(url) as connection:
         connection.execute(DESTINATIONS, (ids, list(tenants), names, original))
+        for statement in ENDPOINTS:
+            connection.execute(statement, (ids, original))
     return [("webhook", tenant, destination) for tenant, destination in zip(tenants, ids, strict=True)]
 
 
@@ -247,4 +302,5 @@ class _Writer:
         }
         for statement in INSERTS:
             self._connection.execute(statement.encode(), params, prepare=False)
-        self._connection.execute("SELECT setval('redrive.delivery_seq', %s)", (self._next_seq,))
+        for sequence in ("redrive.delivery_seq", "redrive.event_seq"):  # an event has its delivery's number
+            self._connection.execute("SELECT setval(%s, %s)", (sequence, self._next_seq))
