@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import statistics
+import threading
 
 import psycopg
 import pytest
@@ -12,6 +13,8 @@ from tests.support.services.proxy import Proxy
 from redrive import JobSpec, Permanent, Redrive
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.close import completion_operation
+from redrive.ledger.postgres.hot_path import HotPath
+from redrive.ledger.postgres.round_robin import PostgresRotation
 from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.turn_keeper import TurnKeeper
 
@@ -41,6 +44,22 @@ def review_requests(harness):
     return requests
 
 
+@pytest.fixture
+def outcomes_arrive_first(monkeypatch):
+    """Keep a claim from overtaking the outcome that it follows, as it can on an overloaded machine."""
+    recording, record, claim_params = threading.Lock(), HotPath._record_successes, PostgresRotation.params
+
+    def in_turn(method):
+        def call(*arguments):
+            with recording:
+                return method(*arguments)
+
+        return call
+
+    monkeypatch.setattr(HotPath, "_record_successes", in_turn(record))
+    monkeypatch.setattr(PostgresRotation, "params", in_turn(claim_params))
+
+
 def claim(harness):
     return harness.reserve(10, routes=(("job", 1), ("other", 1)))
 
@@ -60,7 +79,7 @@ def start_first(harness, app, handlers=("job", "job")):
 @pytest.mark.parametrize("options", ["sequence", "lock", "lock+sequence"])
 @pytest.mark.full_except("sequence-success", "lock-result")
 @pytest.mark.alone
-def test_step_takes_two_round_trips(database, options, ending):
+def test_step_takes_two_round_trips(database, outcomes_arrive_first, options, ending):
     with Proxy.start(database) as proxy, Redrive(proxy.url_of(database)) as app:
         app.init()
         trips_at_start = {}

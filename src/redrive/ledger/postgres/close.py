@@ -37,8 +37,10 @@ class Handover(enum.IntFlag):
     """Keys still need a review, because of their number or another transaction's locks."""
 
 
-OnHandover = Callable[[int], None]
-"""Callback that receives a statement's :class:`Handover` flags, possibly before the commit."""
+HandoverRow = tuple[int, list[int]]
+"""A statement's :class:`Handover` flags, and the seqs of the deliveries that it unblocked."""
+OnHandover = Callable[[HandoverRow], None]
+"""Callback that receives a statement's handover, possibly before the commit."""
 
 
 def group_successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[AttemptCompletion]]:
@@ -73,16 +75,19 @@ def close_group(
     worker: int,
     group: Group,
     closings: Sequence[AttemptCompletion],
-    on_handover: OnHandover = lambda flags: None,
+    on_handover: OnHandover = lambda handover: None,
+    *,
+    precedes_claim: bool = False,
 ) -> set[LeaseKey]:
-    """Record one group of successes whose leases are still valid. Return the keys of the leases recorded."""
+    """Record one group of successes whose leases are still valid. Return the keys of the leases recorded.
+
+    With ``precedes_claim``, a claim of this worker that arrives during the transaction waits for its end.
+    """
     kind, category, status, flags = group
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
     outcome = (str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind]))
-    ((recorded_seqs, handover),) = tx.rows(
-        sql("close_successes"),
-        (worker, *map(array_literal, columns), *outcome, turns.BATCH_SIZE, turns.OFFER_US, _encode_results(closings)),
-    )
+    params = (worker, *map(array_literal, columns), *outcome, turns.BATCH_SIZE, turns.OFFER_US)
+    ((recorded_seqs, handover),) = tx.rows(sql("close_successes"), (*params, _encode_results(closings), precedes_claim))
     on_handover(handover)
     if len(recorded_seqs) == len(closings):
         return set(zip(columns[0], columns[1], columns[4], strict=True))
@@ -103,7 +108,7 @@ def close_failures(
     worker: int,
     verdict: FailureBatchKey,
     failures: Sequence[Failure],
-    on_handover: OnHandover = lambda flags: None,
+    on_handover: OnHandover = lambda handover: None,
 ) -> tuple[list[AttemptCompletion], int]:
     """Record one batch of failures. Return those that passed the statement's checks, and the ledger's time."""
     numbers = [

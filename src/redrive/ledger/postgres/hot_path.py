@@ -3,6 +3,7 @@
 import contextlib
 import json
 import time
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from functools import reduce
 from operator import itemgetter, or_
@@ -19,9 +20,10 @@ from redrive.ledger.lifecycle import failure_batches, turns
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres import close as bulk_close
-from redrive.ledger.postgres.close import Handover, OnHandover
+from redrive.ledger.postgres.close import Handover, HandoverRow, OnHandover
 from redrive.ledger.postgres.connect import get_sqlstate, was_refused
 from redrive.ledger.postgres.connections import DedicatedThread
+from redrive.ledger.postgres.handovers import HandoverTracker
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.resume import START, ResumePosition, ResumePositions
 from redrive.ledger.postgres.round_robin import PostgresRotation, read
@@ -73,6 +75,7 @@ class HotPath:
         """The backend PID that ran each worker's last claim."""
         self._rotations: dict[int, PostgresRotation] = {}
         """Each worker's position in its round robin over handlers and tenants."""
+        self._handover_trackers = defaultdict[int, HandoverTracker](lambda: HandoverTracker(notifier.notify_local))
         self._abandoned_claims = AbandonedClaims()
         self._backlogged_routes: set[int] = set()
         """Routes whose last claim could not take every due delivery."""
@@ -184,7 +187,13 @@ class HotPath:
                 return claimed  # the deliveries that it left behind may become available at any moment
             return self._move_positions(route_ids, position, info, claimed)
 
-        return await self._abandoned_claims.wait(worker, self._claim_thread.start(claim))
+        tracker, result = self._handover_trackers[worker], ClaimResult([], [])
+        tracker.start_claim()
+        try:
+            result = await self._abandoned_claims.wait(worker, self._claim_thread.start(claim))
+        finally:
+            tracker.end_claim(result.leases)
+        return result
 
     def _due_from(self, routes: Sequence[int], position: ResumePosition | None) -> int | None:
         """Return the earliest due time that a claim must scan from in order to lease all due deliveries at once.
@@ -236,17 +245,20 @@ class HotPath:
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         """Record attempt outcomes in bulk where possible, then the rest one by one, retrying locked deliveries."""
-        handovers: set[int] = set()
+        handovers: list[HandoverRow] = []
+        tracker = self._handover_trackers[worker]
+        # Behind a pooler, a transaction can outlive a lost connection, and the worker's claims would wait for it.
+        precedes_claim = tracker.start_outcomes(closings) and not self._url.pooled
 
         def work(conn: psycopg.Connection[Any], is_retry: bool) -> list[CompletionStatus]:
             recorded_keys: set[LeaseKey] = set()
             for group, members in bulk_close.group_successes(closings).items():
                 for part in bulk_close.split_by_result_size(members):
-                    recorded_keys |= self._record_successes(conn, worker, group, part, handovers.add)
+                    recorded_keys |= self._record_successes(conn, worker, group, part, handovers.append, precedes_claim)
             if len(recorded_keys) < len(closings):
                 self._load_policies(conn, closings)
                 for batch_key, failures in failure_batches.group_failures(closings).items():
-                    recorded_keys |= self._record_failures(conn, worker, batch_key, failures, handovers.add)
+                    recorded_keys |= self._record_failures(conn, worker, batch_key, failures, handovers.append)
             if len(recorded_keys) == len(closings):
                 return [CompletionStatus.APPLIED] * len(closings)
             results = []
@@ -261,18 +273,19 @@ class HotPath:
                 if round_number:  # another transaction has locked them, usually briefly
                     time.sleep(LOCK_RETRY_DELAY_S)
                 pending = [closings[index] for index in pending_indexes]
-                retry_results = self._record_individually(conn, worker, pending, handovers.add)
+                retry_results = self._record_individually(conn, worker, pending, handovers.append)
                 for index, status in zip(pending_indexes, retry_results, strict=True):
                     results[index] = status
             return results
 
         statuses = await self._outcome_thread.run(work)
-        if any(handovers):
-            await self._announce_handover(Handover(reduce(or_, handovers)))
+        if any(flags for flags, _ in handovers):
+            await self._announce_handovers(tracker, handovers)
         return statuses
 
-    async def _announce_handover(self, handover: Handover) -> None:
+    async def _announce_handovers(self, tracker: HandoverTracker, handovers: Sequence[HandoverRow]) -> None:
         """Wake the workers that can start the unblocked deliveries, and the duty that reviews the remaining keys."""
+        handover = Handover(reduce(or_, (flags for flags, _ in handovers)))
         reviews = self._notifier.turn_reviews
         if Handover.UNFINISHED in handover:
             reviews.request()
@@ -280,7 +293,7 @@ class HotPath:
         if Handover.TO_ANY_WORKER in handover or not reviews.has_subscribers:
             await to_daemon_thread(self._notifier.notify_all)
         elif Handover.TO_THIS_WORKER in handover:
-            self._notifier.notify_local()
+            tracker.announce([seq for _, seqs in handovers for seq in seqs])
 
     async def advance_turns(self, expedited: Collection[int] = ()) -> AdvanceResult:
         """Review a batch of locks and sequences, in the outcomes' thread so that the two never compete."""
@@ -300,11 +313,18 @@ class HotPath:
         group: bulk_close.Group,
         members: Sequence[AttemptCompletion],
         on_handover: OnHandover,
+        precedes_claim: bool,
     ) -> set[LeaseKey]:
         """Record identical successful outcomes in bulk. Return the leases recorded, or none after a lock timeout."""
+        if precedes_claim:
+            self._notifier.notify_local()  # as late as possible, so that the claim does not overtake the outcomes
         try:
             return self._statement(
-                conn, "close", lambda tx: bulk_close.close_group(tx, worker, group, members, on_handover)
+                conn,
+                "close",
+                lambda tx: bulk_close.close_group(
+                    tx, worker, group, members, on_handover, precedes_claim=precedes_claim
+                ),
             )
         except Exception as exc:
             if get_sqlstate(exc) != LOCK_NOT_AVAILABLE:

@@ -90,12 +90,15 @@ LIMIT 1
 SELECT 1 FROM transition WHERE seq = ?1 AND kind = ?2 AND fence = ?3 AND category IS ?4 LIMIT 1
 
 -- name: close_successes (postgres)
--- See close_attempts and hand_over. $16 null, or the return values as JSON [[seq, value, omitted], ...]
+-- See close_attempts and hand_over_turns. $16 null, or the return values as JSON [[seq, value, omitted], ...]
+-- $17 whether the worker's claims must wait for this transaction (see reserve). The WHERE clause is always true, and
+-- takes that lock before anything else runs.
 SELECT CASE WHEN $16::text IS NULL THEN done ELSE {schema}.store_results(done, $16::text) END,
-       {schema}.hand_over($14::int, $15::bigint)
+       {schema}.hand_over_turns($14::int, $15::bigint)
 FROM {schema}.close_attempts($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
                              $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
                              $12::int, $13::int) AS done
+WHERE (SELECT NOT $17::boolean OR pg_try_advisory_xact_lock('{schema}.worker'::regclass::oid::int, $1::int) IS NOT NULL)
 
 -- name: complete_in_handler (postgres)
 -- See complete.

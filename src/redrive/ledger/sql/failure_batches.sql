@@ -1,7 +1,7 @@
 -- Recording failures in bulk. See lifecycle/failure_batches.py.
 
 -- name: close_failures (postgres)
-SELECT done, now_us, {schema}.hand_over($21::int, $22::bigint)
+SELECT done, now_us, {schema}.hand_over_turns($21::int, $22::bigint)
 FROM {schema}.close_failures($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::text::int[],
                              $6::text::bigint[], $7::text::bigint[], $8::text::json, $9::text::json, $10::text,
                              $11::text, $12::int, $13::bigint, $14::int, $15::text, $16::int, $17::text, $18::bigint,

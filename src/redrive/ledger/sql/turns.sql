@@ -1,5 +1,5 @@
 -- The rule for which delivery has the turn of a lock or sequence, and the steps that apply it on both databases.
--- lifecycle/turns.py runs them on SQLite, and advance_turns on PostgreSQL.
+-- lifecycle/turns.py runs them on SQLite, and review_turns on PostgreSQL.
 --
 -- Both rules return a row for each key that must change, as turns._TurnChange. PostgreSQL caches their plans, so a
 -- lookup by seq is written as an ordered range, which only the primary key can serve.
@@ -119,7 +119,7 @@ SET hold = CASE WHEN hold = 3 THEN 0 ELSE hold END, blocked_at = NULL,
     deadline_at = deadline_at + greatest(0, $2::bigint - greatest(blocked_at, available_at)) - 30000000000000000
 WHERE seq = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
   AND disposition + 0 = 0 AND blocked_at IS NOT NULL
-RETURNING route
+RETURNING seq, route
 
 -- name: turn_set
 -- $1 key_id $2 seq $3 review_at
@@ -136,10 +136,10 @@ SELECT coalesce((SELECT 0 FROM {schema}.order_wakeup w ORDER BY w.wakeup LIMIT 1
                 (SELECT t.review_at FROM {schema}.order_turn t WHERE t.review_at IS NOT NULL ORDER BY t.review_at LIMIT 1))
 
 -- name: turns_advance (postgres)
--- See advance_turns. Columns are in AdvanceResult order.
+-- See review_turns. Columns are in AdvanceResult order.
 SELECT reviewed, cardinality(unblocked_routes), is_contended, {schema}.next_turn_review()
-FROM {schema}.advance_turns($1::int, $2::bigint, $3::text::bigint[])
+FROM {schema}.review_turns($1::int, $2::bigint, $3::text::bigint[])
 
 -- name: turns_hand_over (postgres)
--- See hand_over.
-SELECT {schema}.hand_over($1::int, $2::bigint)
+-- See hand_over_turns.
+SELECT {schema}.hand_over_turns($1::int, $2::bigint)

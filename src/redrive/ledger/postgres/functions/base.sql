@@ -192,7 +192,7 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
   blocked_offset constant bigint := 30000000000000000;
 BEGIN
-  IF OLD.disposition = 1 THEN   -- for hand_over
+  IF OLD.disposition = 1 THEN   -- for hand_over_turns
     PERFORM set_config('redrive.closed_routes', concat(current_setting('redrive.closed_routes', true), ' ', NEW.route), true);
   END IF;
   IF NEW.disposition IN (2, 3, 5) THEN

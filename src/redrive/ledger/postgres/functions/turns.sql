@@ -3,27 +3,32 @@
 -- These functions never wait for a row or an advisory lock, and run after everything else in their transaction, so they
 -- cannot be part of a deadlock.
 
--- Pass on the turns of deliveries whose outcomes this transaction has recorded. Return postgres.close.Handover flags.
--- order_changed() has noted their routes, so unordered work reads nothing here.
-CREATE OR REPLACE FUNCTION {schema}.hand_over(batch_size int, offer_us bigint) RETURNS int LANGUAGE plpgsql AS $$
+-- Pass on the turns of deliveries whose outcomes this transaction has recorded. order_changed() has noted their
+-- routes, so unordered work reads nothing here. The flags are those of postgres.close.Handover.
+CREATE OR REPLACE FUNCTION {schema}.hand_over_turns(batch_size int, offer_us bigint, OUT flags int, OUT unblocked_seqs bigint[])
+LANGUAGE plpgsql AS $$
 DECLARE
-  closed_routes    constant bigint[] := string_to_array(ltrim(current_setting('redrive.closed_routes', true)), ' ');
-  unblocked_routes bigint[];
+  closed_routes constant bigint[] := string_to_array(ltrim(current_setting('redrive.closed_routes', true)), ' ');
+  advanced      record;
 BEGIN
   IF coalesce(cardinality(closed_routes), 0) = 0 THEN
-    RETURN 0;
+    flags := 0;
+    unblocked_seqs := '{}';
+    RETURN;
   END IF;
-  unblocked_routes := ({schema}.advance_turns(batch_size, offer_us, '{}')).unblocked_routes;
-  RETURN CASE WHEN unblocked_routes = '{}' THEN 0
-              WHEN unblocked_routes <@ closed_routes AND cardinality(unblocked_routes) <= cardinality(closed_routes) THEN 1
-              ELSE 2 END
-       + CASE WHEN {schema}.next_turn_review() = 0 THEN 4 ELSE 0 END;
+  advanced := {schema}.review_turns(batch_size, offer_us, '{}');
+  unblocked_seqs := advanced.unblocked_seqs;
+  flags := CASE WHEN unblocked_seqs = '{}' THEN 0
+                WHEN advanced.unblocked_routes <@ closed_routes AND cardinality(unblocked_seqs) <= cardinality(closed_routes) THEN 1
+                ELSE 2 END
+         + CASE WHEN {schema}.next_turn_review() = 0 THEN 4 ELSE 0 END;
 END
 $$;
 
 -- Review a batch of keys, and unblock the next delivery of each. See lifecycle.turns.advance.
-CREATE OR REPLACE FUNCTION {schema}.advance_turns(batch_size int, offer_us bigint, expedited bigint[], OUT reviewed int,
-                                                  OUT unblocked_routes bigint[], OUT is_contended boolean)
+CREATE OR REPLACE FUNCTION {schema}.review_turns(batch_size int, offer_us bigint, expedited bigint[], OUT reviewed int,
+                                                 OUT unblocked_seqs bigint[], OUT unblocked_routes bigint[],
+                                                 OUT is_contended boolean)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET enable_sort = off SET enable_material = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -41,6 +46,7 @@ DECLARE
   blocked_seq  bigint;
 BEGIN
   reviewed := 0;
+  unblocked_seqs := '{}';
   unblocked_routes := '{}';
   is_contended := false;
   IF expedited = '{}' AND ({schema}.next_turn_review() <= now_us) IS NOT TRUE THEN
@@ -110,7 +116,8 @@ BEGIN
   END LOOP;
 
   IF ready <> '{}' THEN
-    WITH unblocked AS ({statement turn_unblock(ready, now_us)}) SELECT ARRAY(SELECT route FROM unblocked) INTO unblocked_routes;
+    WITH unblocked AS ({statement turn_unblock(ready, now_us)})
+    SELECT ARRAY(SELECT seq FROM unblocked), ARRAY(SELECT route FROM unblocked) INTO unblocked_seqs, unblocked_routes;
   END IF;
   IF postponed <> '{}' THEN
     {statement order_wake(postponed)};
@@ -128,4 +135,4 @@ END
 $$;
 
 -- Workers need these functions also where default privileges withhold EXECUTE. They have only the caller's privileges.
-GRANT EXECUTE ON FUNCTION {schema}.hand_over, {schema}.advance_turns, {schema}.next_turn_review TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.hand_over_turns, {schema}.review_turns, {schema}.next_turn_review TO PUBLIC;
