@@ -72,7 +72,8 @@ def create_ledger(url: str) -> None:
 def measure(call: str, shape: str, size: int, context: Context) -> Figures:
     """Return the growth of a new backend's peak memory, including the shared buffers that it writes."""
     payload = SHAPES[shape](size)
-    with context.database(context.template("inputs", create_ledger)) as url, psycopg.connect(url) as conn:
+    url = context.server.url(context.template("inputs", create_ledger))
+    with psycopg.connect(url) as conn, conn.transaction(force_rollback=True):
         conn.execute(CALLS[call], [argument_of(call, "1")])  # compiles the functions
         before = memory_bytes(conn.info.backend_pid, "VmRSS")
         try:
