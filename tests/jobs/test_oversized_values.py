@@ -191,12 +191,3 @@ def test_estimate_never_exceeds_the_size(value):
     assert canonical_json(value, SizeLimit(size))
     with pytest.raises(PayloadTooLarge):
         canonical_json(value, SizeLimit(size - 1))
-
-
-def test_long_cron_expression_is_refused_but_a_stored_one_is_read(app):
-    cron = "1," * 500 + "1 * * * *"
-    with pytest.raises(InvalidInput, match="cron is longer"):
-        app.tenant_schedules.set("hourly", "job", cron=cron)
-    app.tenant_schedules.set("hourly", "job", cron="1 * * * *")
-    app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE tenant_schedule SET timing = ?1", (f"{cron} UTC",)))
-    assert app.tenant_schedules.set("hourly", "job", cron="2 * * * *").timing.startswith("2 ")

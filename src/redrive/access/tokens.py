@@ -28,6 +28,8 @@ from redrive.ledger.tx import Row, Tx
 
 PREFIX: Final = "redrive_"
 """Prefix that makes a leaked secret recognizable."""
+_MAX_NAMES: Final = 10_000
+"""Most tenants or event types of one token. Every request with the token reads them."""
 _PORTAL_PREFIX: Final = "portal_"
 """Prefix of portal links and sessions, which customers see under the product's own name."""
 _READ_ONLY_PREFIX: Final = "readonly_"
@@ -111,6 +113,9 @@ class Tokens:
         """
         check_label(name, "name")
         tenants, event_types = name_set(tenants, "tenants"), name_set(event_types, "event_types")
+        for param, names in (("tenants", tenants), ("event_types", event_types)):
+            if len(names or ()) > _MAX_NAMES:
+                raise InvalidInput(f"{param} has more than {_MAX_NAMES:,} items", param=param, hint="use two tokens")
         tenant_names = None if tenants is None else tuple(sorted({check_label(tenant, "tenant") for tenant in tenants}))
         types = (
             None if event_types is None else tuple(sorted({EventFilter.parse(pattern).text for pattern in event_types}))

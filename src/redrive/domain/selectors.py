@@ -9,6 +9,9 @@ from typing import Any, Final
 
 from redrive.errors import InvalidInput
 
+_MAX_SELECTOR_LENGTH = 32_768
+"""The audit log stores selectors. No name or key that a selector could match is this long."""
+
 OMITTED: Final[Any] = ...
 """The default of an argument for which None would be a value, or a mistake."""
 
@@ -20,12 +23,14 @@ class ExplicitEmpty(str):
 
 
 def refuse_missing(selectors: Mapping[str, object]) -> None:
-    """Raise :class:`InvalidInput` if a selector is None or blank, or lists such a value."""
+    """Raise :class:`InvalidInput` if a selector is None, blank or too long, or lists such a value."""
     for name, selector in selectors.items():
         for value in selector if isinstance(selector, list | tuple) else (selector,):
             if value is None:
                 hint = f"check for a missing value; omit {name} only if it should not limit the action at all"
                 raise InvalidInput(f"{name} must not be None or null", param=name, hint=hint)
+            if isinstance(value, str) and len(value) > _MAX_SELECTOR_LENGTH:
+                raise InvalidInput(f"{name} is longer than {_MAX_SELECTOR_LENGTH:,} characters", param=name)
             if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
                 hint = "check for an unset variable"
                 if name == "destination":

@@ -3,6 +3,7 @@
 import secrets
 
 from redrive.domain.identity import to_text
+from redrive.domain.payload_size import SizeLimit
 from redrive.domain.services import ServiceRules, with_service
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.tables import destinations, failure_streaks
@@ -11,6 +12,9 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks.differences import describe_new_destination, differences
 from redrive.webhooks.settings import DestinationSettings
+
+_SETTINGS_LIMIT = SizeLimit(128 * 1024, "destination's configuration", "settings", "remove long or repeated values")
+"""Several times the size of the largest headers, which are the only setting that is large in practice."""
 
 
 def new_destination_id() -> str:
@@ -32,6 +36,7 @@ def insert_destination(
 ) -> DestinationRow:
     """Store a new destination. Raises :class:`Conflict` if the tenant already uses the name."""
     stored = with_service(settings._to_json(), service)
+    _SETTINGS_LIMIT.check(len(stored))
     row = DestinationRow(destination_id, tenant, name, settings.scope, settings.url, 1, stored, None, None, now, now)
     _check_reported_outcomes(row, settings)
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
@@ -65,6 +70,8 @@ def update_destination(
     if service != row.service:
         before, after = before and with_service(before, row.service), with_service(after, service)
     stored = with_service(settings._to_json(), service)
+    if len(row.settings) <= _SETTINGS_LIMIT.max_bytes:  # larger settings from an earlier release stay editable
+        _SETTINGS_LIMIT.check(len(stored))
     updated_row = row._replace(scope=settings.scope, url=settings.url, settings=stored, updated_at=now)
     destinations.update(tx, updated_row, settings.event_types, settings.policy)
     destinations.set_credential(tx, row.destination_id, settings.credential_scope)

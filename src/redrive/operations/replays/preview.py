@@ -137,7 +137,7 @@ class Selection:
         if self.deliveries:
             values = {"deliveries": len(self.deliveries)}
         # Plans and audit entries store allow_in_doubt under this key.
-        values |= {"doubts_settled": self.allow_in_doubt or None, "generations": self.generations, "to": self.to}
+        values |= {"doubts_settled": bool(self.allow_in_doubt) or None, "generations": self.generations, "to": self.to}
         values["include_retryable"] = self.include_retryable or None
         return {name: value for name, value in values.items() if value is not None}
 

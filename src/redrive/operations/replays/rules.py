@@ -13,6 +13,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
+from redrive.process.argument_types import require_type
 
 RULES: Final = "recovery.rules"
 """Action and target of the audit entries that store the threshold."""
@@ -48,6 +49,8 @@ def approve_over(
     """
     check_reason(reason)
     check_label(actor, "actor")
+    if most is not None:
+        require_type(most, int, "most")
     tx.rows(sql("audit_lock"))  # before reading, so that a concurrent change is detected
     before = effective_rules(tx, configured)
     check_etag(seen, before.etag, "the approval threshold")
