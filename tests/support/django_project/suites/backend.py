@@ -21,7 +21,7 @@ from shop import background
 from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
 from shop.tasks import groups
 
-from redrive import UNIQUE, NoOp, Policy
+from redrive import UNIQUE, NoOp, PayloadTooLarge, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.backend.calls import DECLARED
@@ -77,6 +77,10 @@ class Enqueue(TestCase):
 
     def test_enqueue_rejects_arguments_that_are_not_json_serializable(self):
         self.assertRaises(TypeError, echo.enqueue, timezone.now())
+        shared = []
+        for _ in range(40):
+            shared = [shared, shared]
+        self.assertRaises(PayloadTooLarge, echo.enqueue, shared)
 
     def test_naive_datetimes_work_when_django_time_zone_support_is_off(self):
         with self.settings(USE_TZ=False):
