@@ -1,4 +1,4 @@
-"""A PgQueuer worker on asyncpg and uvloop, with the largest batch that its concurrency allows."""
+"""A PgQueuer worker on asyncpg and uvloop, which claims jobs for half of its slots at once."""
 
 import asyncpg
 import uvloop
