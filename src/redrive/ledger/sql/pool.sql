@@ -10,20 +10,17 @@ WITH accepted AS MATERIALIZED (
                        $13::int, $14::boolean)
 ), stored AS (
   INSERT INTO {schema}.job_options (seq, pool, options, expiry_check_at)
-  SELECT a.seq, a.given ->> 0,
-         CASE WHEN e.at IS NULL THEN a.given ->> 1
-              ELSE ((a.given ->> 1)::jsonb || jsonb_build_object('earliest_expiry', e.at))::text END, e.at
-  FROM (SELECT seq, (SELECT $15::text::jsonb) -> (ord - 1) AS given FROM accepted
-        WHERE decided = 'created' AND seq > 0 OFFSET 0) a
-  LEFT JOIN LATERAL (
-    SELECT coalesce(((a.given ->> 1)::json #>> '{expires,1}')::bigint,
-                    ((a.given ->> 1)::json #>> '{expires,0}')::bigint + {schema}.clock_us())
-    WHERE strpos(a.given ->> 1, '"expires"') > 0 OFFSET 0) e (at) ON true
-  WHERE a.given <> 'null'
+  SELECT seq, pool, CASE WHEN expires_at IS NULL THEN options ELSE {schema}.with_expiry(options, expires_at) END, expires_at
+  FROM (SELECT seq, pool, options,
+               CASE WHEN strpos(options, '"expires"') > 0 THEN {schema}.earliest_expiry(options) END AS expires_at
+        FROM (SELECT seq, (SELECT $15::text::jsonb) -> (ord - 1) ->> 0 AS pool,
+                     (SELECT $15::text::jsonb) -> (ord - 1) ->> 1 AS options
+              FROM accepted WHERE decided = 'created' AND seq > 0 OFFSET 0) given
+        WHERE options IS NOT NULL) job
   ON CONFLICT (seq) DO NOTHING
 )
 SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition(seq) END
-FROM accepted ORDER BY ord
+FROM accepted
 
 -- name: job_options_insert (sqlite)
 INSERT INTO job_options (seq, pool, options, expiry_check_at)

@@ -343,20 +343,21 @@ BEGIN
 END
 $$;
 
--- Reduce a JSON object of policy specs by version to those that accept must insert. A producer cannot remember which
--- policies are stored, because a failover or a restore can lose them.
+-- Take a JSON object of policy specs by version, and return it if accept must insert any of them, or else {}. A producer
+-- cannot remember which policies are stored, because a failover or a restore can lose them.
 CREATE OR REPLACE FUNCTION {schema}.unstored_policies(policies text) RETURNS text LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-  unstored json;
-  policy   record;
+  policy record;
 BEGIN
-  SELECT json_object_agg(p.key, p.value) INTO unstored FROM json_each_text(policies::json) p
-  WHERE (SELECT s.version FROM {schema}.policy s WHERE s.version = p.key::bigint) IS NULL;
-  IF unstored IS NULL OR current_setting('transaction_isolation') = 'read committed' THEN
-    RETURN coalesce(unstored::text, '{}');
+  PERFORM FROM json_object_keys(policies::json) p (version)
+  WHERE (SELECT true FROM {schema}.policy s WHERE s.version = p.version::bigint) IS NULL;
+  IF NOT FOUND THEN
+    RETURN '{}';
+  ELSIF current_setting('transaction_isolation') = 'read committed' THEN
+    RETURN policies;
   END IF;
-  FOR policy IN SELECT p.key::bigint AS version, p.value AS spec FROM json_each_text(unstored) p ORDER BY 1 LOOP
+  FOR policy IN SELECT p.key::bigint AS version, p.value AS spec FROM json_each_text(policies::json) p ORDER BY 1 LOOP
     BEGIN
       INSERT INTO {schema}.policy (version, spec) VALUES (policy.version, policy.spec) ON CONFLICT DO NOTHING;
     EXCEPTION WHEN serialization_failure THEN
@@ -366,3 +367,19 @@ BEGIN
   RETURN '{}';
 END
 $$;
+
+-- Return the earliest time at which a new job with these options can expire. This and with_expiry are functions so that
+-- a connection does not plan them until it enqueues such a job.
+CREATE OR REPLACE FUNCTION {schema}.earliest_expiry(options text) RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN coalesce((options::json #>> '{expires,1}')::bigint,
+                  (options::json #>> '{expires,0}')::bigint + {schema}.clock_us());
+END
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.with_expiry(options text, expires_at bigint) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN (options::jsonb || jsonb_build_object('earliest_expiry', expires_at))::text;
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.earliest_expiry, {schema}.with_expiry TO PUBLIC;   -- see submit.sql

@@ -7,7 +7,7 @@ SET LOCAL check_function_bodies = off;
 -- In comparisons, write (SELECT clock_us()), because a volatile call cannot bound an index scan.
 CREATE OR REPLACE FUNCTION {schema}.clock_us() RETURNS bigint LANGUAGE sql VOLATILE PARALLEL SAFE AS $$
   SELECT coalesce(nullif(current_setting('redrive.now', true), '')::bigint,
-                  (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)
+                  (extract(epoch FROM clock_timestamp()) * 1e6)::bigint)
 $$;
 
 -- Reject a forbidden change. The trigger's argument is the error message.
