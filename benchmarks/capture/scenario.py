@@ -30,7 +30,8 @@ from benchmarks.support.redis_server import VolatileRedis
 from redrive import Redrive
 
 TASKS_PER_TURN, TURNS = 300, 80
-FAILURES = 100_000
+FAILURES = 20_000
+"""Twice as many as a worker's buffer can hold."""
 WARM_UP_TASKS = 20
 OUTAGE_BATCHES = 20
 REPORT_QUEUES = "redrive.celery.*unsaved"
@@ -186,7 +187,7 @@ SCENARIO = Scenario(
             "outage",
             "growth_mib",
             "{:.1f} MiB",
-            at_most=5,
+            at_most=1,
         ),
         Row("redis_memory", "Redis memory per failure in that outage", "outage", "redis_kb", "{:.1f} kB"),
     ],
