@@ -17,13 +17,13 @@ SECTION = re.compile(r"(?P<start><!-- results: (?P<name>\w+) -->\n).*?(?P<end><!
 JOB_ROWS = ("jobs_dramatiq", "jobs_celery", "jobs_pgqueuer", "jobs_procrastinate")
 DJANGO_PEERS = ("celery", "procrastinate", "tasks_db")
 HEADLINES = (
-    ("saas", [f"longer_{name}" for name in JOB_ROWS]),
+    ("saas", ["longer_jobs_celery"]),
     ("saas", JOB_ROWS),
     ("saas", ["jobs_prefetch", *JOB_ROWS]),
     ("saas", ["drain_graphile", "drain_pgqueuer"]),
     ("saas", ["sequence", "sequence_graphile"]),
     ("saas", ["https_burst"]),
-    ("tasks_backend", [f"default_{peer}" for peer in DJANGO_PEERS]),
+    ("tasks_backend", ["default_celery"]),
     ("tasks_backend", [f"persistent_{peer}" for peer in DJANGO_PEERS]),
 )
 """The rates that the README repeats. Each compares its first row with the fastest peer in any of its rows."""

@@ -14,7 +14,8 @@ def rows() -> Iterator[Row]:
         for name in ("pgqueuer", "pgboss", "graphile"):
             label = throughput.QUEUES[name].title
             peer = {"baseline": name, "baseline_title": label, "target": TARGETS.get((figure, name))}
-            yield Row(f"{figure}_{name}", f"{title}, local server", "redrive", figure, **peer)
+            runs = 3 if name == "pgqueuer" else 1
+            yield Row(f"{figure}_{name}", f"{title}, local server", "redrive", figure, **peer, runs=runs)
     for name, title, workload, delay_ms, limits in (
         ("dramatiq_0ms", "defaults, local server", "redrive", 0, {}),
         ("prefetch_2ms", "with `prefetch`, server 2 ms away", "prefetch", 2, {"at_least": 0.9, "target": 1.5}),

@@ -1,8 +1,12 @@
 """The cost of workers that have nothing to run."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
+from threading import Lock
 
+from benchmarks.results import medians
 from benchmarks.saas.application import application
 from benchmarks.saas.queues import PostgresQueue, ProcrastinateQueue, RedriveQueue
 from benchmarks.saas.rig import Rig, tenant_name
@@ -12,6 +16,7 @@ from benchmarks.support.measure import Meter
 SETTLE_S = 20
 """Long enough for the one survey of the backlog that follows the last job."""
 IDLE_S = 30
+MEASUREMENTS = 3
 OPEN_BATCHES = (30, 300)
 
 
@@ -31,23 +36,36 @@ def _table_reads(queue: PostgresQueue) -> int:
     return int(count)
 
 
+def _open_queues(rig: Rig, stack: ExitStack) -> dict[str, PostgresQueue]:
+    queues: dict[str, PostgresQueue] = {
+        "redrive": stack.enter_context(RedriveQueue.open(rig)),
+        "procrastinate": stack.enter_context(ProcrastinateQueue.open(rig)),
+    }
+    for count in OPEN_BATCHES:
+        queues[f"batches_{count}"] = ledger = stack.enter_context(RedriveQueue.open(rig))
+        _open_batches(ledger, count)
+    return queues
+
+
 def idle(rig: Rig) -> Figures:
+    """Return the medians of several measurements. They overlap, because each leaves the processor almost unused."""
+    measure = partial(_measure, duration_s=rig.context.scaled(IDLE_S, minimum=5), startup_lock=Lock())
+    with ExitStack() as stack, ThreadPoolExecutor(MEASUREMENTS) as pool:
+        queue_sets = [_open_queues(rig, stack) for _ in range(MEASUREMENTS)]
+        return medians(list(pool.map(measure, queue_sets)))
+
+
+def _measure(queues: dict[str, PostgresQueue], duration_s: int, startup_lock: Lock) -> Figures:
     """Measure idle workers side by side, each on its own database. Each runs one job before and one afterwards."""
-    duration_s = rig.context.scaled(IDLE_S, minimum=5)
     with ExitStack() as stack:
-        queues: dict[str, PostgresQueue] = {
-            "redrive": stack.enter_context(RedriveQueue.open(rig)),
-            "procrastinate": stack.enter_context(ProcrastinateQueue.open(rig)),
-        }
-        for count in OPEN_BATCHES:
-            queues[f"batches_{count}"] = ledger = stack.enter_context(RedriveQueue.open(rig))
-            _open_batches(ledger, count)
         meters = {name: stack.enter_context(Meter(queue.local_url, settle=False)) for name, queue in queues.items()}
-        workers = {name: stack.enter_context(queue.workers(jobs=2)) for name, queue in queues.items()}
-        for name, queue in queues.items():
-            queue.admin.execute("VACUUM (ANALYZE)")
-            queue.enqueue(range(1))
-            workers[name].wait_for_jobs(range(1))
+        # A slow startup would move the workers' first maintenance, after a minute, into the measured interval.
+        with startup_lock:
+            workers = {name: stack.enter_context(queue.workers(jobs=2)) for name, queue in queues.items()}
+            for name, queue in queues.items():
+                queue.admin.execute("VACUUM (ANALYZE)")
+                queue.enqueue(range(1))
+                workers[name].wait_for_jobs(range(1))
         time.sleep(SETTLE_S)
 
         for meter in meters.values():

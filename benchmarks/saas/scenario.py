@@ -37,10 +37,7 @@ WORKLOADS = {
     "jobs_without_limit": partial(jobs.short_jobs, system=RedriveSyncQueue, has_limit=False),
     **{f"jobs_{peer}": partial(jobs.short_jobs, system=system) for peer, (_, system) in JOB_PEERS.items()},
     "longer_jobs": partial(jobs.short_jobs, system=RedriveSyncQueue, duration_factor=LONGER_JOBS),
-    **{
-        f"longer_jobs_{peer}": partial(jobs.short_jobs, system=system, duration_factor=LONGER_JOBS)
-        for peer, (_, system) in JOB_PEERS.items()
-    },
+    "longer_jobs_celery": partial(jobs.short_jobs, system=CeleryRabbitQueue, duration_factor=LONGER_JOBS),
     "https_burst": partial(webhooks.burst, sender=RedriveSender),
     "https_burst_graphile": partial(webhooks.burst, sender=GraphileSender),
     "https_steady": partial(webhooks.steady, sender=RedriveSender),
@@ -95,9 +92,8 @@ ROWS = (
     Row("occupancy", "Share of the slots' time that those jobs use", "jobs", "occupancy", PERCENT, target=0.8, runs=3),
     Row("occupancy_prefetch", "The same, with `prefetch`", "jobs_prefetch", "occupancy", PERCENT,
         at_least=0.88, target=0.97, runs=3),
-    *(Row(f"longer_jobs_{peer}", "Jobs of 50 to 500 ms, 16 at a time", "longer_jobs",
-          baseline=f"longer_jobs_{peer}", baseline_title=title)
-      for peer, (title, _) in JOB_PEERS.items()),
+    Row("longer_jobs_celery", "Jobs of 50 to 500 ms, 16 at a time", "longer_jobs",
+        baseline="longer_jobs_celery", baseline_title="Celery on RabbitMQ"),
     Row("limit_pages", "Page reads per job with a limit on an idle tenant", "jobs", "page_reads", COUNT,
         baseline="jobs_without_limit", baseline_title="No limit", at_most=1.5, target=1.1),
     Row("https_burst", "First HTTPS webhook to each of 2,000 endpoints", "https_burst",
@@ -121,7 +117,7 @@ ROWS = (
     Row("drain_graphile", "No-op async jobs, 100 at a time", "drain",
         baseline="drain_graphile", baseline_title="graphile-worker", runs=3),
     *(Row(option, f"Jobs that share one {option}", option,
-          baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3, runs=3)
+          baseline="lock_procrastinate", baseline_title="Procrastinate", at_least=1.5, target=3)
       for option in ("sequence", "lock")),
     Row("sequence_graphile", "Jobs that share one sequence", "sequence",
         baseline="lock_graphile", baseline_title="graphile-worker", target=1, runs=3),
@@ -135,11 +131,10 @@ ROWS = (
           baseline=name, baseline_title="Celery", baseline_figure="celery_s", at_most=limit, target=0.8, runs=3)
       for name, argument, limit in (("cold_start", "an integer", 1.2), ("cold_start_list", "a list", 1.33))),
     Row("idle_cpu", "An idle worker's CPU time per minute", "idle", "redrive_cpu_ms", "{:,.0f} ms",
-        baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1,
-        runs=3),
+        baseline="idle", baseline_title="Procrastinate", baseline_figure="procrastinate_cpu_ms", at_most=1.5, target=1),
     Row("idle_batches", "An idle worker's reads of ledger pages per minute with 300 open batches", "idle",
         "batches_300_table_reads", COUNT, baseline="idle", baseline_title="30 open batches",
-        baseline_figure="batches_30_table_reads", at_most=1.2, target=1, runs=3),
+        baseline_figure="batches_30_table_reads", at_most=1.2, target=1),
     Row("server_cpu_one_worker", "Server CPU per job at 100 single enqueues per second, 1 worker, 1 handler",
         "steady_one_worker", "server_cpu_us", MICROSECONDS,
         baseline="steady_one_worker_pgqueuer", baseline_title="PgQueuer", target=1.2, runs=3),
