@@ -1,14 +1,14 @@
 """The audit log page and its CSV export."""
 
-from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 
 from redrive.access.audit import csv_lines
 from redrive.access.audit_descriptions import REFUSED, AuditChange
 from redrive.console import filters
+from redrive.console.downloads import CSV, stream_file
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
@@ -109,10 +109,4 @@ def list_entries(visit: UserContext) -> Response:
 
 def download(visit: UserContext) -> Response:
     """Stream the matching entries as CSV, oldest first, with their stored values."""
-    entries = visit.app.audit.export(_audit_filter(visit))
-
-    def lines() -> Iterator[str]:
-        yield from csv_lines(entries)
-
-    headers = {"content-disposition": 'attachment; filename="audit.csv"'}
-    return StreamingResponse(lines(), media_type="text/csv; charset=utf-8", headers=headers)
+    return stream_file("audit.csv", CSV, csv_lines(visit.app.audit.export(_audit_filter(visit))))

@@ -7,12 +7,13 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, Final, Literal
 
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 
 from redrive.access.lookup import resolve_tenants
 from redrive.console import filters
 from redrive.console.action_results import ActionResult
 from redrive.console.background_queries import MAX_INLINE_DELIVERIES, RESULT_TTL_S
+from redrive.console.downloads import stream_file
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.delivery import Disposition
@@ -325,5 +326,4 @@ def export(visit: UserContext) -> Response:
     if not _selection_query(visit) or (first := next(items, None)) is None:
         raise InvalidInput("no open dead letter is selected")
     lines = (json.dumps(item, separators=(",", ":")) + "\n" for item in chain([first], items))
-    headers = {"content-disposition": 'attachment; filename="dead-letters.jsonl"'}
-    return StreamingResponse(lines, media_type="application/jsonl", headers=headers)
+    return stream_file("dead-letters.jsonl", "application/jsonl", lines)

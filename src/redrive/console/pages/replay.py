@@ -4,13 +4,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Final
 
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 
 from redrive.access.audit import csv_lines
 from redrive.access.audit_descriptions import AuditChange
 from redrive.console import background_queries, filters
 from redrive.console.background_queries import BackgroundQuery
 from redrive.console.charts import BarChart, build_rate_chart, progress_segments
+from redrive.console.downloads import CSV, stream_file
 from redrive.console.formatting import (
     EXCLUSION_LABELS,
     SKIP_LABELS,
@@ -194,9 +195,8 @@ def download(visit: UserContext) -> Response:
             if after is None:
                 return
 
-    headers = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
     columns = [field.name for field in fields(ReplayItem)]
-    return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=headers)
+    return stream_file(f"{view.id}.csv", CSV, csv_lines(items(), columns))
 
 
 def _get_replay(visit: UserContext) -> ReplayView:
