@@ -240,7 +240,7 @@ class _Snapshot:
 
     def with_destinations(self, limit: int | None) -> SystemSummary:
         """Build the summary with up to ``limit`` unhealthy destinations."""
-        survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=limit is not None)
+        survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=True)
         ranked = survey.rank(survey.known)
         listed = [standing for standing in ranked if standing.has_problem][:limit]
         others = [standing for standing in ranked if not standing.has_problem]

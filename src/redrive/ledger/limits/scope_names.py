@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.internal import destination_arguments
+from redrive.domain.internal import NO_OWNER, destination_arguments
 from redrive.domain.limits import EACH, Gate, GateKind
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput, NotFound
@@ -103,17 +103,16 @@ def destination_labels(
     A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
     webhook destination. Names that are not in the result need no label.
     """
-    rows = [
-        row
-        for row in destinations.list_destinations(tx, None)
-        if tenants is None or row.tenant in tenants or row.is_internal
-        if ids is None or row.destination_id in ids
-    ]
-    name_counts = Counter(row.name for row in rows)
+    if tenants is None:
+        rows = tx.rows(sql("destination_names"))
+    else:
+        rows = [row[:3] for tenant in {*tenants, NO_OWNER} for row in destinations.list_destinations(tx, tenant)]
+    rows = [row for row in rows if ids is None or row[0] in ids]
+    name_counts = Counter(name for _, _, name in rows)
     labels_by_name = {name: f"{name} (job destination)" for name in name_counts}
-    for row in rows:
-        is_unambiguous = (row.is_internal or name_counts[row.name] == 1) and not row.name.startswith("dst_")
-        labels_by_name[row.destination_id] = row.name if is_unambiguous else f"{row.name} of tenant {row.tenant}"
+    for destination_id, tenant, name in rows:
+        is_unambiguous = (tenant == NO_OWNER or name_counts[name] == 1) and not name.startswith("dst_")
+        labels_by_name[destination_id] = name if is_unambiguous else f"{name} of tenant {tenant}"
     return labels_by_name
 
 

@@ -6,6 +6,17 @@ SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at,
 FROM {schema}.destination
 WHERE destination_id = $1::text
 
+-- name: destination_find_many (postgres)
+-- $1 JSON array of destination IDs
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at, {destination_code}
+FROM {schema}.destination WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
+
+-- name: destination_find_many (sqlite)
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at, {destination_code}
+FROM destination WHERE destination_id IN (SELECT value FROM json_each(?1))
+
 -- name: destination_find_named
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
        probe_at, probe_seq, announced_at, {destination_code}

@@ -6,7 +6,7 @@ rolled-back transaction cannot be mistaken for a later one.
 
 import json
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
@@ -143,6 +143,12 @@ def find(tx: Tx, destination_id: str) -> DestinationRow | None:
     """Return the destination with this ID, or None."""
     rows = tx.rows(sql("destination_find"), (destination_id,))
     return DestinationRow._make(rows[0]) if rows else None
+
+
+def find_many(tx: Tx, destination_ids: Collection[str]) -> list[DestinationRow]:
+    """Return the destinations that have one of these IDs."""
+    rows = tx.rows(sql("destination_find_many"), (json.dumps(list(destination_ids)),)) if destination_ids else []
+    return [DestinationRow._make(row) for row in rows]
 
 
 def is_endpoint(tx: Tx, destination_id: str) -> bool:

@@ -377,10 +377,10 @@ class PreviewBuilder:
             besides,
         )
         self.now = ledger.estimate()
-        self.destinations = {
-            row.destination_id: row._replace(enabled=1) if row.destination_id in lifted.enabled else row
-            for row in destinations.list_destinations(tx, None)
-        }
+        self.enabled_ids = lifted.enabled
+        """The destinations that count as enabled, because the recovery enables them first."""
+        self.disabled_ids: set[str] = set()
+        """The disabled destinations of the current page."""
         self.names = scope_names.destination_labels(tx, None if is_unrestricted_actor(actor) else tenants_of(actor))
         active = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
         remaining_pauses = tuple(pause for pause in active.pauses if pauses.limit_scope_of(pause) not in lifted.resumed)
@@ -454,6 +454,8 @@ class PreviewBuilder:
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
         """Load the facts that decide replay eligibility for a page of dead letters, and count each one."""
         seqs = [seq for seq, _ in page]
+        rows = destinations.find_many(self.tx, {view.destination for _, view in page} - {"", *self.enabled_ids})
+        self.disabled_ids = {row.destination_id for row in rows if not row.enabled}
         claims = replay_plans.other_replays(self.tx, self.now, self.ignored_replay, seqs)
         claimed_seqs = {seq for seq, _, _ in claims}
         self.stopped_replay_of = {seq: number for seq, number, state in claims if state != ReplayState.RELEASING}
@@ -595,12 +597,11 @@ class PreviewBuilder:
         self.tenants.setdefault(dead_letter.tenant)
         self.event_types.setdefault(dead_letter.event_type or "")
         policy = load_policy(self.tx, int(dead_letter.policy_version))
-        destination = self.destinations.get(dead_letter.destination)
         facts = ReplayEligibility(
             effect=dead_letter.effect,
             generation=replay_count,
             elsewhere=elsewhere or dead_letter.delivery in self.being_copied,
-            disabled=destination is not None and not destination.enabled,
+            disabled=dead_letter.destination in self.disabled_ids,
             paused=bool(
                 self.active_pauses.for_delivery(dead_letter.handler, dead_letter.destination, dead_letter.tenant)
             ),

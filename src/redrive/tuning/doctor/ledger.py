@@ -57,14 +57,19 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         reusable_seqs = {
             seq for seq, _, if_pending in origins if if_pending
         }  # their keys and payloads are meant to recur
-        targets: dict[str, AdviceTarget] = {}
-        diagnosis = examine(list(_entries(tx, rows, targets, reusable_seqs)))
-        suspects = [with_advice(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
+        names = ScopeFormatter(tx)
+        names.load({Gate(GateKind.DESTINATION, row[4]) for row in rows if row[4]})
+        labelled = {_label(names, *row[2:5]): (row[2], row[4]) for row in reversed(rows)}
+        diagnosis = examine(list(_entries(tx, names, rows, reusable_seqs)))
+        suspects = [
+            with_advice(suspect, _target(tx, names, *labelled[suspect.delivery.destination]))
+            for suspect in diagnosis.suspects
+        ]
         all_suspects = (
             *_find_unserved(tx, now),
             *_find_stuck_plans(tx, now),
             *loop_suspects,
-            *_find_duplicates(tx, rows, reusable_seqs),
+            *_find_duplicates(tx, names, rows, reusable_seqs),
             *suspects,
         )
         return replace(diagnosis, suspects=all_suspects, notes=())
@@ -110,17 +115,14 @@ def _payload_hex(digest: bytes) -> str:
     return "" if bytes(digest) in _EMPTY_PAYLOAD_HASHES else bytes(digest).hex()
 
 
-def _entries(
-    tx: Tx, rows: Sequence[Row], targets: dict[str, AdviceTarget], reusable_seqs: set[int]
-) -> Iterator[LogEntry]:
-    """Yield log entries for the deliveries' enqueues, replays and attempts. Add destinations to ``targets``.
+def _entries(tx: Tx, names: ScopeFormatter, rows: Sequence[Row], reusable_seqs: set[int]) -> Iterator[LogEntry]:
+    """Yield log entries for the deliveries' enqueues, replays and attempts.
 
-    ``targets`` is keyed by label. Generation 0 is a delivery's original series of attempts, and each replay adds one.
+    Generation 0 is a delivery's original series of attempts, and each replay adds one.
 
     ``reusable_seqs`` are deliveries whose key and payload are meant to recur, so those must not mark them as
     duplicates.
     """
-    names = ScopeFormatter(tx)
     first_seq, examined_seqs = rows[-1][0], {row[0] for row in rows}
     generations = {
         (seq, generation): (max_attempts, deadline, at)
@@ -132,8 +134,6 @@ def _entries(
     entry_fields: dict[int, dict[str, Any]] = {}
     for seq, raw_id, handler, tenant, destination, key, payload, max_attempts, deadline, at in rows:
         label = _label(names, handler, tenant, destination)
-        if label not in targets:
-            targets[label] = _target(tx, names, handler, destination)
         job = to_text("dlv", bytes(raw_id))
         entry_fields[seq] = {"job": job, "event": key, "destination": label, "payload": _payload_hex(payload)}
         if seq in reusable_seqs:
@@ -171,9 +171,10 @@ def _find_loops(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Prob
         yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), count, 0, of_destination=True)
 
 
-def _find_duplicates(tx: Tx, rows: Sequence[Row], reusable_seqs: set[int]) -> Iterator[ProblemGroup]:
+def _find_duplicates(
+    tx: Tx, names: ScopeFormatter, rows: Sequence[Row], reusable_seqs: set[int]
+) -> Iterator[ProblemGroup]:
     """Find work that two producers or two schedules both enqueue."""
-    names = ScopeFormatter(tx)
     accepted = [
         AcceptedDelivery(seq, at, _label(names, handler, tenant, destination), key, _payload_hex(payload))
         for seq, _, handler, tenant, destination, key, payload, _, _, at in rows

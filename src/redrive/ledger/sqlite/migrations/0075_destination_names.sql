@@ -1,0 +1,3 @@
+-- Every displayed destination needs to know whether another tenant uses its name.
+
+CREATE INDEX destination_by_name ON destination (name, tenant);
