@@ -5,6 +5,7 @@ BY``. PostgreSQL uses a sort order that only one index provides, and lateral sub
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, NamedTuple
 
@@ -15,6 +16,7 @@ from sqlalchemy.sql.operators import custom_op
 from redrive.domain import identity
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.domain.pools import is_django_queue
+from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.filters import (
     Clause,
@@ -44,11 +46,13 @@ from redrive.ledger.queries.schema import (
     event,
     generation,
     order_member,
+    redrive_item,
     state,
     worker,
 )
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.celery_states import find_jobs
+from redrive.ledger.tables.replay_plans import ReplayView, list_replays
 from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
@@ -61,7 +65,7 @@ _MEDIUM_SCOPE: Final = 100_000
 """Number of index entries up to which the sizes of a lock, sequence, destination and tenant are compared."""
 LEASE_US: Final = 3_600_000_000
 """Maximum duration of a lease."""
-Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live", "lock", "sequence"]
+Start = Literal["seq", "tenant", "destination", "event", "replay", "dead", "leased", "live", "lock", "sequence"]
 _NAME_INDEXES: Final[dict[Start, tuple[sa.Column[Any], sa.Column[Any]]]] = {
     "sequence": (order_member.c.name, order_member.c.seq),
     "lock": (order_member.c.name, order_member.c.seq),
@@ -101,7 +105,32 @@ def delivery_statement(
     plan = _plan_search(tx, filters, before, None if among is None else "event")
     if plan is not None and among is not None:
         plan = replace(plan, deliveries=[*plan.deliveries, delivery.c.seq.in_(among)]) if among else None
-    return None if plan is None else _statement(tx, plan, limit)
+    return None if plan is None else _statement(tx, _avoid_full_scan(tx, plan), limit)
+
+
+def _avoid_full_scan(tx: Tx, plan: _SearchPlan) -> _SearchPlan:
+    """Start a search of all deliveries for an event ID from the events.
+
+    An event ID without a tenant has no index, but one pass over the events costs far less than lookups per delivery.
+    """
+    filters = plan.filters
+    if plan.start != "seq" or filters.event_key is None or filters.key is not None or plan.low is not None:
+        return plan
+    events: Select = sa.select(event.c.event_seq).where(*event_id_clauses(filters)).correlate(None)
+    return replace(plan, start="event", deliveries=[*plan.deliveries, _is_among(tx, delivery.c.event_seq, events)])
+
+
+def _start_at_replay(tx: Tx, plan: _SearchPlan, replay: ReplayView) -> _SearchPlan:
+    """Restrict a search to the deliveries in a replay's plan, and start from its items."""
+    items: Select = sa.select(redrive_item.c.seq).where(redrive_item.c.redrive == replay.number)
+    return replace(plan, start="replay", deliveries=[*plan.deliveries, _is_among(tx, delivery.c.seq, items)])
+
+
+def _is_among(tx: Tx, column: sa.ColumnElement[Any], values: Select) -> Clause:
+    """Build ``column IN (values)`` so that the subquery runs first, and drives a scan of the column's index."""
+    if tx.dialect == "sqlite":
+        return column.in_(values)
+    return column == sa.any_(sa.func.array(values.scalar_subquery()))
 
 
 def bounded_statement(
@@ -146,7 +175,7 @@ def scan_ranges(
         return
     if (
         filters.tenant is not None
-        and plan.start not in ("tenant", "event")
+        and plan.start not in ("tenant", "event", "replay")
         and (confined or _is_small(tx, "tenant", filters))
     ):
         plan = replace(plan, start="tenant", deliveries=[*plan.deliveries, *_delivery_clauses(tx, filters, "tenant")])
@@ -180,21 +209,40 @@ def _dead_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
     return rows[0][0] if len(rows) == 2 else None
 
 
-def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:
-    """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first."""
+def oldest_seqs(
+    tx: Tx, filters: DeliveryFilter, after: int, limit: int, *, planned_in: ReplayView | None = None
+) -> list[int]:
+    """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first.
+
+    With ``planned_in``, the search may omit the deliveries that are not in the plan of that replay.
+    """
     prefer_index_scans(tx)
-    # Finished deliveries precede most unfinished ones, so the first page skips them whatever the size of the backlog.
-    is_live = filters.dispositions is not None and not any(
-        wanted_state > Disposition.LEASED for wanted_state in filters.dispositions
+    plan = _plan_search(
+        tx, filters, None, "replay" if planned_in is not None else _choose_bulk_path(tx, filters, after)
     )
-    plan = _plan_search(tx, filters, None, "live" if is_live and not after else None)
     if plan is None:
         return []
+    if planned_in is not None and plan.start == "replay":
+        plan = _start_at_replay(tx, plan, planned_in)
     search = _statement(tx, replace(plan, low=max(after + 1, plan.low or 0), direction=sa.asc), limit)
     return [
         seq
         for (seq,) in tx.rows(*compile_statement(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))
     ]
+
+
+def _choose_bulk_path(tx: Tx, filters: DeliveryFilter, after: int) -> Start | None:
+    """Choose the start of a search that reads all unfinished matches. Return None to use the usual choice."""
+    states = filters.dispositions
+    if states is None or any(wanted > Disposition.LEASED for wanted in states) or filters.redrive is not None:
+        return None
+    scopes: list[Start] = [scope for scope in ("destination", "tenant") if getattr(filters, scope) is not None]
+    unfinished = tx.rows(sql("count_live"), (LIVE_DRIVES,))[0][0] if scopes else 0
+    for scope in scopes:
+        if unfinished > _SMALL_SCOPE and _is_small(tx, scope, filters, unfinished):
+            return scope
+    # Finished deliveries precede most unfinished ones, so the first page skips them whatever the size of the backlog.
+    return None if after else "live"
 
 
 def _statement(tx: Tx, plan: _SearchPlan, limit: int) -> Select:
@@ -205,7 +253,7 @@ def _statement(tx: Tx, plan: _SearchPlan, limit: int) -> Select:
 def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
     """Return the sequence number at which a newest-first search must stop to scan at most ``max_rows`` deliveries.
 
-    Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
+    Returns None if no rows lie beyond it, or if an event, a replay, or unfinished or dead deliveries drive the search.
     """
     if plan.start == "seq":
         seq = delivery.c.seq
@@ -281,10 +329,14 @@ def _plan_search(
         access_path = access_path or "event"
     else:
         events += event_id_clauses(filters)
+    replay = next(iter(list_replays(tx, filters.redrive)), None) if filters.redrive is not None else None
+    if filters.redrive is not None and replay is None:
+        return None
     access_path = (
         access_path
         or _choose_key_path(tx, filters, dispositions)
         or preferred
+        or _choose_replay_path(tx, filters, replay)
         or _choose_access_path(tx, filters, dispositions)
     )
     if access_path == "live" and filters.handler is not None and not is_django_queue(filters.handler):
@@ -293,13 +345,15 @@ def _plan_search(
             return None
         states.append(unindexed(tx, state.c.route).in_(routes))  # skips the lookups for other handlers' deliveries
     accepted = intersect_ranges((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
-    low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
+    created = (replay.created_at if replay is not None and replay.creates_deliveries else None, None)
+    low, high = keys_between(tx, d.seq, d.first_queued_at, *intersect_ranges(accepted, created))
     deliveries += _delivery_clauses(tx, filters, access_path) + time_range_clauses(d.first_queued_at, *accepted)
     if (since := filters.active_since) is not None:
         was_attempted = exists(attempt, attempt.c.seq == d.seq, attempt.c.ended_at >= since)
         deliveries.append((d.first_queued_at >= since) | was_attempted)
     high = min((bound for bound in (before, high) if bound is not None), default=None)
-    return _SearchPlan(access_path, deliveries, states, events, filters, low, high)
+    plan = _SearchPlan(access_path, deliveries, states, events, filters, low, high)
+    return _start_at_replay(tx, plan, replay) if access_path == "replay" and replay is not None else plan
 
 
 def _state_clauses(tx: Tx, filters: DeliveryFilter) -> list[Clause]:
@@ -383,10 +437,12 @@ def _find_delivery_seqs(tx: Tx, filters: DeadLetterFilter | DeliveryFilter) -> l
 
 
 def _find_event_seqs(tx: Tx, filters: DeliveryFilter) -> list[int]:
-    """Look up the events whose IDs derive from the filters' tenant and event key, if both are set."""
+    """Look up the events that the filters' event key or ``evt_`` ID names, if the tenant is set too."""
     if filters.tenant is None or not filters.event_key:
         return []
     raw_ids = identity.possible_event_ids(filters.tenant, filters.event_key)
+    with suppress(InvalidInput):
+        raw_ids += (identity.from_text("evt", str(filters.event_key)),)
     return [row[0] for raw_id in raw_ids for row in tx.rows(sql("event_find"), (raw_id,))]
 
 
@@ -403,6 +459,13 @@ def _choose_key_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposit
             if _is_small(tx, scope, filters, size):
                 return scope
     return scopes[0] if dispositions - {Disposition.WAITING, Disposition.LEASED, Disposition.DEAD} else None
+
+
+def _choose_replay_path(tx: Tx, filters: DeliveryFilter, replay: ReplayView | None) -> Start | None:
+    """Start from a replay's items unless the tenant is small. A resend's items omit the copies that it withdrew."""
+    if replay is None or replay.creates_deliveries or (filters.tenant is not None and _is_small(tx, "tenant", filters)):
+        return None
+    return "replay"
 
 
 def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
@@ -511,8 +574,9 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
             states = lateral_lookup(state, "s", state.c.seq == dead.seq, *plan.states)
             root, order = sa.join(dead_letter, states, sa.true()), [dead.seq]
             where = [dead.state != DeadLetterState.REDRIVEN.value, *_within(dead.seq, plan)]
-            if plan.filters.destination is not None:  # skips the lookups for other destinations' dead letters
-                where.append(unindexed(tx, dead.destination) == plan.filters.destination)
+            for name in ("destination", "tenant"):  # skips the lookups for other dead letters
+                if (value := getattr(plan.filters, name)) is not None:
+                    where.append(unindexed(tx, dead[name]) == value)
         elif plan.start in ("lock", "sequence"):
             member = order_member.c
             # In the outer query, this condition's low row estimate would make the planner sort the whole key.
@@ -531,8 +595,8 @@ def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
             where = [index_range(order, [getattr(plan.filters, plan.start)], plan.low, plan.high)]
         else:
             # Sort an event's few deliveries. Ordering by the bare key would scan the whole table.
-            order = [d.seq if plan.start == "seq" else d.seq + _ZERO]
-            where = _within(d.seq if plan.start == "seq" else order[0], plan)
+            order = [d.seq + _ZERO if plan.start == "event" else d.seq]
+            where = _within(order[0], plan)
         where += plan.deliveries
         states = lateral_lookup(state, "s", state.c.seq == d.seq, *plan.states)
         root, s = sa.join(delivery, states, sa.true()), states.c

@@ -1,12 +1,14 @@
 """Dead letters grouped by their cause."""
 
+from typing import Any
+
 import sqlalchemy as sa
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import to_text
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.queries.filters import ERROR, failure_time, last_attempt_value
+from redrive.ledger.queries.filters import ERROR, failure_time, last_attempt_value, select_last_attempt
 from redrive.ledger.queries.schema import attempt, compile_statement, dead_letter, delivery
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup, merge_by_cause
@@ -25,17 +27,19 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
     matches = select_dead(tx, filters, *columns, failed_at, task, destination)
     if most is not None:
         matches = matches.order_by(dead.dead_letter.desc()).limit(most)
-    matched = matches.subquery("matches").c
+    letters = matches.subquery("matches")
+    matched = letters.c
+    joined, last = _join_last_attempt(tx, letters)
     failure = (
         matched.handler,
         matched.destination,
         matched.task,
         matched.category,
-        last_attempt_value(attempt.c.status, matched).label("status"),
-        last_attempt_value(ERROR, matched).label("error"),
-        last_attempt_value(attempt.c.location, matched).label("location"),
+        last.status,
+        last.error,
+        last.location,
     )
-    detailed = sa.select(matched.dead_letter, matched.failed_at, *failure).subquery("letters").c
+    detailed = sa.select(matched.dead_letter, matched.failed_at, *failure).select_from(joined).subquery("letters").c
     key = [detailed[column.name] for column in failure]
     bounds = (
         sa.func.min(detailed.failed_at).label("first_at"),
@@ -69,3 +73,14 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
         ErrorGroup(handler, error, location, count, first_at, last_at, to_text("dlv", bytes(raw_id)), *others)
         for handler, error, location, count, first_at, last_at, raw_id, *others in rows
     )
+
+
+def _join_last_attempt(tx: Tx, letters: sa.Subquery) -> tuple[sa.FromClause, Any]:
+    """Join each dead letter to its last attempt, if it has one. Return the join and the attempt's columns."""
+    columns = attempt.c.status, ERROR.label("error"), attempt.c.location
+    if tx.dialect == "postgres":
+        lookup = select_last_attempt(letters.c, *columns).lateral("last")
+        return letters.outerjoin(lookup, sa.true()), lookup.c
+    last = sa.select(attempt.c.seq, attempt.c.fence, *columns).subquery("last")
+    is_last = sa.and_(last.c.seq == letters.c.seq, last.c.fence == last_attempt_value(attempt.c.fence, letters.c))
+    return letters.outerjoin(last, is_last), last.c

@@ -189,14 +189,19 @@ def last_attempt(seq: sa.ColumnElement[Any], *clauses: Clause) -> Clause:
     return exists(attempt, attempt.c.seq == seq, *clauses, ~superseded)
 
 
-def last_attempt_value(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
-    """Select a value from a delivery's last attempt with one index lookup, or NULL if it has no attempt.
+def select_last_attempt(owner: Any, *values: sa.ColumnElement[Any]) -> Select:
+    """Select values from a delivery's last attempt with one index lookup.
 
     ``owner`` has the columns ``seq`` and ``generation``. Attempts of later generations are ignored.
     """
     columns = attempt.c
-    attempts = sa.select(value).where(columns.seq == owner.seq, columns.generation <= owner.generation)
-    return attempts.order_by(columns.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
+    attempts: Select = sa.select(*values).where(columns.seq == owner.seq, columns.generation <= owner.generation)
+    return attempts.order_by(columns.fence.desc()).limit(1).correlate_except(attempt)
+
+
+def last_attempt_value(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
+    """Select one value as :func:`select_last_attempt` does, or NULL if the delivery has no attempt."""
+    return select_last_attempt(owner, value).scalar_subquery()
 
 
 def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:

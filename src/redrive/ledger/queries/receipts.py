@@ -6,6 +6,7 @@ ID, so the receiver cannot deduplicate across destinations.
 
 import json
 from collections import defaultdict
+from collections.abc import Collection
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -21,6 +22,7 @@ from redrive.ledger.tx import Tx
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _PENDING: Final = (Disposition.WAITING, Disposition.LEASED)
 _SUCCESSFUL: Final = (Disposition.DELIVERED, Disposition.NO_OP)
+_STRENGTHS: Final = (EffectVerdict.NONE, EffectVerdict.IN_DOUBT, EffectVerdict.APPLIED)
 
 
 class _Address(NamedTuple):
@@ -95,18 +97,17 @@ class Receipts:
             if sibling.has_same_url or any(same_server for _, same_server in sibling.earlier_urls)
         ]
 
-    def verdict(self, event: str) -> EffectVerdict:
-        """Return whether another destination (sibling) sent the event with this ``evt_`` ID to the same URL.
+    def verdicts(self, events: Collection[str]) -> dict[str, EffectVerdict]:
+        """Return whether another destination (sibling) sent each event, given by ``evt_`` ID, to the same URL.
 
-        A pending delivery counts as sent. The strongest verdict among the deliveries wins.
+        A pending delivery counts as sent. The strongest verdict among an event's deliveries wins.
         """
-        event_id, verdicts = from_text("evt", event), set[EffectVerdict]()
+        event_by_id = {from_text("evt", event): event for event in events}
+        verdicts = dict.fromkeys(events, EffectVerdict.NONE)
         for sibling in self._siblings:
             tenant, destination_id = sibling.row.tenant, sibling.row.destination_id
-            delivery_id = webhook_delivery_id(tenant, event_id, destination_id)
-            deliveries = self._tx.rows(sql("resend_receipts"), (event_id, destination_id, delivery_id))
-            verdicts.update(sibling.verdict(self._tx, *delivery) for delivery in deliveries)
-        return next(
-            (verdict for verdict in (EffectVerdict.APPLIED, EffectVerdict.IN_DOUBT) if verdict in verdicts),
-            EffectVerdict.NONE,
-        )
+            ids = b"".join(raw_id + webhook_delivery_id(tenant, raw_id, destination_id) for raw_id in event_by_id)
+            for raw_id, *delivery in self._tx.rows(sql("resend_receipts"), (ids, destination_id)):
+                event = event_by_id[bytes(raw_id)]
+                verdicts[event] = max(verdicts[event], sibling.verdict(self._tx, *delivery), key=_STRENGTHS.index)
+        return verdicts

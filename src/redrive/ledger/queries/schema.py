@@ -40,6 +40,7 @@ event: Final = _table(
 identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")
+redrive_item: Final = _table("redrive_item", "redrive seq", "")
 foreign_letter: Final = _table("foreign_letter", "seq parent", "")
 order_member: Final = _table("order_member", "seq key_id", "name")
 job_options: Final = _table("job_options", "seq", "pool")

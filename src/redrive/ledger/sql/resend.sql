@@ -71,18 +71,36 @@ WHERE x.tenant = $1::text AND a.target = x.destination_id AND a.action = 'destin
   AND a.before LIKE '%"url"%'
 ORDER BY a.audit
 
--- name: resend_receipts
--- A destination's deliveries of an event: the seq, the state and when the last attempt started. A delivery counts as
--- delivered if a corrected one replaced it, or if ledger retention has deleted it.
--- $1 event_id $2 destination $3 the delivery_id that publishing gives that pair
-SELECT s.seq,
-       CASE WHEN EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = s.seq AND t.kind = 'corrected') THEN 2
+-- name: resend_receipts (postgres)
+-- A destination's deliveries of some events: the event ID, the seq, the state and when the last attempt started. A
+-- delivery counts as delivered if a corrected one replaced it, or if ledger retention has deleted it.
+-- $1 each event_id followed by the delivery_id that publishing gives it, concatenated $2 destination
+SELECT substr($1::bytea, part.at, 16), receipt.* FROM generate_series(1, length($1::bytea), 32) AS part (at)
+CROSS JOIN LATERAL (
+  SELECT d.seq,
+         CASE WHEN (SELECT 1 FROM {schema}.transition t WHERE t.seq = d.seq AND t.kind = 'corrected' LIMIT 1) = 1 THEN 2
+              ELSE s.disposition END,
+         (SELECT max(a.started_at) FROM {schema}.attempt a WHERE a.seq = d.seq)
+  FROM {schema}.delivery d
+  CROSS JOIN LATERAL (SELECT disposition FROM {schema}.delivery_state WHERE seq = d.seq OFFSET 0) AS s
+  WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16))
+    AND d.destination || '' = $2::text
+  UNION ALL
+  SELECT i.seq, 2, i.first_seen FROM {schema}.identity i
+  WHERE i.delivery_id = substr($1::bytea, part.at + 16, 16) AND i.purged_at + 0 IS NOT NULL
+  OFFSET 0) AS receipt
+
+-- name: resend_receipts (sqlite)
+WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 32 FROM part WHERE at + 32 < length(?1))
+SELECT e.event_id, s.seq,
+       CASE WHEN EXISTS (SELECT 1 FROM transition t WHERE t.seq = s.seq AND t.kind = 'corrected') THEN 2
             ELSE s.disposition END,
-       (SELECT max(a.started_at) FROM {schema}.attempt a WHERE a.seq = s.seq)
-FROM {schema}.event e CROSS JOIN {schema}.delivery d CROSS JOIN {schema}.delivery_state s
-WHERE e.event_id = $1::bytea AND d.event_seq = e.event_seq AND d.destination || '' = $2::text AND s.seq = d.seq
+       (SELECT max(a.started_at) FROM attempt a WHERE a.seq = s.seq)
+FROM part CROSS JOIN event e CROSS JOIN delivery d CROSS JOIN delivery_state s
+WHERE e.event_id = substr(?1, part.at, 16) AND d.event_seq = e.event_seq AND d.destination || '' = ?2 AND s.seq = d.seq
 UNION ALL
-SELECT i.seq, 2, i.first_seen FROM {schema}.identity i WHERE i.delivery_id = $3::bytea AND i.purged_at IS NOT NULL
+SELECT substr(?1, part.at, 16), i.seq, 2, i.first_seen FROM part CROSS JOIN identity i
+WHERE i.delivery_id = substr(?1, part.at + 16, 16) AND i.purged_at IS NOT NULL
 
 -- name: resend_identity (postgres)
 -- $1 delivery_id $2 event_seq $3 now

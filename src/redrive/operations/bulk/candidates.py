@@ -18,6 +18,7 @@ from redrive.ledger.queries.criteria import (
     DeliveryFilter,
 )
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables import replay_plans
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.context import ManagementApis
 from redrive.operations.filtering import Target, to_delivery_filter
@@ -148,14 +149,12 @@ def batches(
         dispositions=[state for state in deliveries.dispositions or _UNFINISHED if state in _UNFINISHED],
         accepted_until=as_of + 1 if until is None else min(until, as_of + 1),
     )
-    searches, after = [filters], 0
-    if with_dead and Disposition.WAITING in (filters.dispositions or ()):
-        # The filter for a replay matches only the deliveries that it has already sent.
-        searches.append(replace(filters, dispositions=[Disposition.DEAD], redrive=None))
+    includes_dead, after = with_dead and Disposition.WAITING in (filters.dispositions or ()), 0
 
     def search(tx: Tx) -> list[int]:
         """Use one snapshot, because a replay moves deliveries between the states."""
-        return sorted(seq for query in searches for seq in oldest_seqs(tx, query, after, _SEARCH_SIZE))[:_SEARCH_SIZE]
+        seqs = oldest_seqs(tx, filters, after, _SEARCH_SIZE)
+        return sorted(seqs + _oldest_dead(tx, filters, after))[:_SEARCH_SIZE] if includes_dead else seqs
 
     while True:
         seqs = ledger.read_sync(search)
@@ -163,6 +162,15 @@ def batches(
         if len(seqs) < _SEARCH_SIZE:
             return
         after = seqs[-1]
+
+
+def _oldest_dead(tx: Tx, filters: DeliveryFilter, after: int) -> list[int]:
+    """Return the next dead deliveries that match, including those that the filters' replay has yet to send."""
+    replays = replay_plans.list_replays(tx, filters.redrive) if filters.redrive and not names_work(filters) else []
+    # A plan that copies messages lists their IDs instead of their seqs.
+    planned_in = replays[0] if replays and not replays[0].copies_messages else None
+    dead = replace(filters, dispositions=[Disposition.DEAD], redrive=None)
+    return oldest_seqs(tx, dead, after, _SEARCH_SIZE, planned_in=planned_in)
 
 
 def _split(seqs: Sequence[int]) -> Iterator[Sequence[int]]:

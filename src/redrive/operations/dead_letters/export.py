@@ -13,7 +13,7 @@ from redrive.domain.sensitive import is_encrypted
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, Record
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Row, Tx, int_array
 lazy from redrive.ledger.queries import search
 
 PAGE_SIZE: Final = 500
@@ -37,12 +37,14 @@ def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) 
     page, next_position = search.search_dead_with_seqs(tx, filters, start, PAGE_SIZE)
     items: list[dict[str, Any]] = []
     size = 0
+    small_payloads = _read_small_payloads(tx, [seq for seq, _ in page])
     for index, (seq, dead_letter) in enumerate(page):
         if size >= PAGE_BYTES:
             last = page[index - 1][1]
             next_position = f"{last.delivery}.{last.generation}"
             break
-        for content_type, payload in tx.rows(sql("payload"), (seq,)):  # none if retention has just deleted it
+        rows = [small_payloads[seq]] if seq in small_payloads else tx.rows(sql("payload"), (seq,))
+        for content_type, payload in rows:  # none if retention has just deleted it
             size += len(payload or b"")
             is_erased = not payload and bool(tx.rows(sql("payload_erased_at"), (seq,)))
             is_readable = not (is_erased or is_encrypted(content_type))
@@ -50,6 +52,13 @@ def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) 
             fields = {name: value for name, value in dead_letter.as_dict().items() if name != "number"}
             items.append({**fields, "content_type": content_type, "payload": document})
     return ExportPage(tuple(items), issue_cursor(tx, next_position))
+
+
+def _read_small_payloads(tx: Tx, seqs: list[int]) -> dict[int, Row]:
+    """Read the content types and payloads that are small enough for one statement to return a whole page of them."""
+    max_bytes = PAGE_BYTES // PAGE_SIZE
+    rows = tx.rows(sql("searched_payloads"), (int_array(tx, seqs), max_bytes, max_bytes + 1))
+    return {seq: (content_type, payload) for seq, content_type, _, payload in rows if payload is not None}
 
 
 def audit_facts(filters: DeadLetterFilter, page: ExportPage) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cache
+from itertools import batched
 from typing import Any, Final, NamedTuple, Self
 
 from redrive.access import lookup
@@ -139,6 +140,15 @@ class _Targets:
         """Deliveries that reached the same URL through the tenant's other destinations."""
         self.rows: dict[str, DestinationRow] = {}
         self._subscriptions = Subscriptions(tx)
+        self._upcoming: Sequence[_Match] = ()
+        self._verdicts: dict[str, EffectVerdict] = {}
+        """The receipts of the upcoming events, once one was needed. A backfill has only one destination."""
+
+    def read_ahead(self, matches: Iterable[_Match]) -> Iterator[_Match]:
+        """Yield the matches, and let the checks of each page share one search for receipts."""
+        for page in batched(matches, _PAGE_SIZE, strict=False):
+            self._upcoming = page
+            yield from page
 
     def exclusion_reason(self, copy: ResendItem, event_type: str, channels: str | None) -> ExclusionReason | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any.
@@ -163,7 +173,10 @@ class _Targets:
             return None
         if copy.destination not in self._receipts:
             self._receipts[copy.destination] = Receipts(self._tx, self.rows[copy.destination])
-        verdict = self._receipts[copy.destination].verdict(copy.event)
+        if copy.event not in self._verdicts:
+            events = {copy.event, *(match.copy.event for match in self._upcoming if match.excluded is None)}
+            self._verdicts = self._receipts[copy.destination].verdicts(events)
+        verdict = self._verdicts.pop(copy.event)
         if verdict is EffectVerdict.IN_DOUBT and not self._selection.get("doubts_settled"):
             return ExclusionReason.IN_DOUBT
         return ExclusionReason.ALREADY_RECEIVED if verdict is EffectVerdict.APPLIED else None
@@ -216,7 +229,7 @@ def build_preview(
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}
     excluded, reasons, tenants = Counter[tuple[str, str]](), Counter[str](), set[str]()
-    for match in _matches(tx, now, selection, actor):
+    for match in targets.read_ahead(_matches(tx, now, selection, actor)):
         tenants.add(match.tenant)
         if reason := exclusion(match):
             reasons[reason.value] += 1
@@ -287,12 +300,20 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
             exclusion = event.exclusion or (ExclusionReason.NOT_DUE if (event.delayed_until or 0) > now else None)
             yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion, channels=event.channels)
         return
+    for view in _search(tx, filters):
+        if view.event_id is not None and can_access(actor, view.tenant, view.event_type):
+            yield from _received(tx, view, or_corrections=selection.event_id is not None)
+
+
+def _search(tx: Tx, filters: DeliveryFilter) -> Iterator[DeliveryView]:
+    """Yield every matching delivery, newest first."""
     after = None
     while True:
-        page = search.search_deliveries_bounded(tx, filters, after, _PAGE_SIZE, _SCAN_SIZE)
-        for view in page.items:
-            if view.event_id is not None and can_access(actor, view.tenant, view.event_type):
-                yield from _received(tx, view, or_corrections=selection.event_id is not None)
+        if filters.event_key is not None and filters.tenant is None and filters.destination is None:
+            page = search.search_deliveries(tx, filters, after, _PAGE_SIZE)  # starts from the events
+        else:
+            page = search.search_deliveries_bounded(tx, filters, after, _PAGE_SIZE, _SCAN_SIZE)
+        yield from page.items
         if (after := page.next) is None:
             return
 
