@@ -24,6 +24,7 @@ from redrive.domain.units import HOUR
 from redrive.endpoints.service import Endpoints
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.replays.preview import Selection
 
 Cases = list[dict[str, Any]]
@@ -86,6 +87,7 @@ class Script:
         }
         replacements: dict[str, Callable[[], dict[str, Any]]] = {
             "operations.verify": lambda: {"progress": _stop_verifying},
+            "dead_letters.export": lambda: {"filters": DeadLetterFilter(tenant=SUBJECT)},
             "operations.naming.check_known": lambda: {"destination": own.destination},
             "releases.start": lambda: {"replay_id": own.planned},
             "plans.reject": lambda: {"replay_id": self._new_plan(), **REASON},
@@ -94,6 +96,7 @@ class Script:
             "sweeps.resume": lambda: {"sweep": app.sweeps.run("notes", DUE + timedelta(days=1)).id},
             "sweeps.confirm": lambda: {"sweep": app.sweeps.run("old_notes", DUE).id, **REASON},
             "tokens.revoke": lambda: {"token_id": app.tokens.create("eve", Role.VIEWER)[1].id},
+            "operations.purge": lambda: {"rules": RetentionRules.parse({"delivered": "26h"})},  # the oldest hour
             "erasures.advance": lambda: {"tenant": self._start_erasure("tenant-00001")},
         }
         for name, cases in self._cases.items():

@@ -61,7 +61,8 @@ def time_operations(
 ) -> None:
     """Time every operation that the interface has and that the user may call. This ruins the ledger.
 
-    The library gets every case. The other interfaces call the same methods, so they stop at the first accepted case.
+    The library's unrestricted user makes every call. The others reach the same methods, so they stop at each
+    operation's first accepted case.
     """
     timings.untimed |= UNTIMED
     with rest_client(app, user) as client:
@@ -77,7 +78,7 @@ def time_operations(
                 call = Call(interface, user, name, _describe(arguments, targets))
                 if function := invocation(name, arguments):
                     timings.measure(call, kind_of(name), function)
-                if interface != "library" and call in timings.seconds:
+                if (interface, user) != ("library", "admin") and call in timings.seconds:
                     break
     if interface == "cli" and not USERS[user]:
         _time_other_commands(timings)

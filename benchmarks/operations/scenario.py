@@ -1,5 +1,6 @@
 """The time of every operation through every interface, on a small and a large PostgreSQL ledger."""
 
+import contextlib
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -27,7 +28,8 @@ def time_pages(timings: Timings, app: Redrive, targets: Targets, sizes: Sizes) -
     for user in USERS:
         time_console(timings, app, user, targets)
     time_portal(timings, app, targets)
-    searches = time_searches(app.url) if sizes.deliveries > SMALL else {}
+    with contextlib.chdir(".."):  # the settings file would contradict the proxy's URL
+        searches = time_searches(app.url) if sizes.deliveries > SMALL else {}
     time_submissions(timings, app)
     browser = Browser(timings, app, "admin")
     time_replay(app, browser)
