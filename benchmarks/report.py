@@ -74,7 +74,7 @@ def result_table(results: Sequence[Result]) -> str:
     lines = [row[:columns] for row in (header, *rows)]
     if has_runs_column:
         lines = [[*line, runs] for line, runs in zip(lines, ["Runs", *map(run_count, results)], strict=True)]
-        notes = f"A figure with several runs is their median. Two counts are redrive's and the other's.\n{notes}"
+        notes = f'A figure with several runs is their median. In "3 and 1", redrive ran three times and the peer once.\n{notes}'
     return f"{table(lines)}\n\n{notes}"
 
 
@@ -90,6 +90,16 @@ def headline(rates: Sequence[Result]) -> Result:
     )
 
 
+def cost_provenance(results: dict[str, Result]) -> str:
+    """Describe the origin of the cost tables, for each kind of traffic if they differ."""
+    traffic_by_origin: dict[str, list[str]] = {}
+    for name, traffic in sizing.SOURCE_ROWS.items():
+        traffic_by_origin.setdefault(provenance(results[name]), []).append(traffic)
+    if len(traffic_by_origin) == 1:
+        return next(iter(traffic_by_origin))
+    return "\n".join(f"- {', '.join(kinds).capitalize()}: {origin}" for origin, kinds in traffic_by_origin.items())
+
+
 def render_sections(scenarios: dict[str, dict[str, Result]]) -> dict[str, str]:
     """Return the sections that have results, by name."""
     sections = {
@@ -102,7 +112,7 @@ def render_sections(scenarios: dict[str, dict[str, Result]]) -> dict[str, str]:
     if scenarios.get("saas", {}).keys() >= set(sizing.SOURCE_ROWS):
         sources = [scenarios["saas"][name] for name in sizing.SOURCE_ROWS]
         costs = {workload: figures for result in sources for workload, figures in result.figures.items()}
-        origins = "\n".join(dict.fromkeys(map(provenance, sources)))
+        origins = cost_provenance(scenarios["saas"])
         sections["costs"] = "\n\n".join([table(sizing.cost_rows(costs)), table(sizing.disk_rows(costs)), origins])
         sections["example"] = table(sizing.example_rows(costs))
     return sections

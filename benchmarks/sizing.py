@@ -4,7 +4,13 @@ from collections.abc import Mapping
 
 Costs = Mapping[str, Mapping[str, float]]
 """The cost of one delivery, by workload and figure."""
-SOURCE_ROWS = ("server_cpu_one_worker", "server_cpu", "job_bytes", "webhook_bytes")
+SOURCE_ROWS = {
+    "server_cpu_one_worker": "single jobs on 1 worker",
+    "server_cpu": "single jobs on 4 workers",
+    "job_bytes": "jobs in batches",
+    "webhook_bytes": "webhooks",
+}
+"""The rows that the tables are derived from, and the traffic that each measures."""
 
 DAILY = 5_000_000
 """Jobs per day in the worked example, and as many webhooks."""

@@ -106,7 +106,8 @@ ROWS = (
     Row("https_handshakes", "TLS handshakes per webhook in that traffic, after each endpoint's first three",
         "https_steady", "handshakes", "{:.3f}", at_most=0.1, target=0.02),
     *(Row(f"beside_{cause}", f"Page reads per healthy webhook beside 300 {tenants}", cause, "page_reads", COUNT,
-          baseline="unblocked", baseline_title="No blocked tenants", at_most=1.5, target=1.1)
+          baseline="unblocked", baseline_title="No blocked tenants", at_most=1.5, target=1.1,
+          runs=3 if cause == "paused" else 1)
       for cause, tenants in BLOCKED_TENANTS.items()),
     Row("drain_sync", "No-op sync jobs, 16 at a time", "drain_sync",
         baseline="drain_dramatiq", baseline_title="Dramatiq"),
