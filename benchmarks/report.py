@@ -32,6 +32,7 @@ OMITTED_ROWS = {
     "peers": ("prefetch_2ms",),  # covered by `saas`
 }
 """The rows that ``make bench`` checks, but that their scenario's table does not show."""
+RUNS_NOTE = 'A figure with several runs is their median. In "3 and 1", redrive ran three times and the peer once.'
 TIE = 1.1
 """Two figures tie if the larger is less than this multiple of the smaller."""
 
@@ -74,7 +75,7 @@ def result_table(results: Sequence[Result]) -> str:
     lines = [row[:columns] for row in (header, *rows)]
     if has_runs_column:
         lines = [[*line, runs] for line, runs in zip(lines, ["Runs", *map(run_count, results)], strict=True)]
-        notes = f'A figure with several runs is their median. In "3 and 1", redrive ran three times and the peer once.\n{notes}'
+        notes = f"{RUNS_NOTE}\n{notes}"
     return f"{table(lines)}\n\n{notes}"
 
 
