@@ -67,6 +67,8 @@ class Script:
         )
         self._cases = _endpoint_cases(targets) | tenancy.cases(world, self._own)
         self._cases["resend"].append({"tenant": SUBJECT, **REASON})  # the command has no `start`
+        public = DestinationSettings("https://example.com/new")  # a restricted user may not allow HTTP
+        self._cases["destinations.add"].append({"name": "public", "settings": public, "tenant": SUBJECT})
         if missing := OPERATIONS.keys() - self._cases.keys():
             raise RunFailed(f"add a case to benchmarks/operations/calls.py for {', '.join(sorted(missing))}")
 

@@ -88,7 +88,13 @@ def _applies(timings: Timings, interface: str, user: str, name: str) -> bool:
     if name in WHOLE_LEDGER and interface != "library":
         timings.untimed[name] = "reads the whole ledger, so only the library's call is timed"
         return False
-    return name not in UNTIMED and not (USERS[user] and OPERATIONS[name].partition is AccessPartition.NONE)
+    declaration = OPERATIONS[name]
+    needs_all_tenants = (
+        declaration.partition is AccessPartition.NONE
+        or name == "destinations.rotate_secret"
+        or (interface == "rest" and declaration.route is not None and declaration.route.needs_all_tenants)
+    )
+    return name not in UNTIMED and not (USERS[user] and needs_all_tenants)
 
 
 def _time_other_commands(timings: Timings) -> None:

@@ -1,6 +1,7 @@
 """The time of every operation through every interface, on a small and a large PostgreSQL ledger."""
 
 import contextlib
+import logging
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -29,7 +30,7 @@ def time_pages(timings: Timings, app: Redrive, targets: Targets, sizes: Sizes) -
         time_console(timings, app, user, targets)
     time_portal(timings, app, targets)
     with contextlib.chdir(".."):  # the settings file would contradict the proxy's URL
-        searches = time_searches(app.url) if sizes.deliveries > SMALL else {}
+        searches = time_searches(app.url, sizes.tenant_names[-2]) if sizes.deliveries > SMALL else {}
     time_submissions(timings, app)
     browser = Browser(timings, app, "admin")
     time_replay(app, browser)
@@ -53,6 +54,8 @@ def time_ledger(context: Context, hooks: Receiver, deliveries: int) -> tuple[Tim
 
 
 def compare(context: Context) -> Figures:
+    logging.disable(logging.WARNING)  # a command leaves a log handler on its closed stream
+    context.stack.callback(logging.disable, logging.NOTSET)
     with receiver() as hooks:
         small, _ = time_ledger(context, hooks, SMALL)
         large, searches = time_ledger(context, hooks, context.scaled(LARGE, minimum=2 * SMALL))
