@@ -1,4 +1,4 @@
-"""A PgQueuer worker on asyncpg and uvloop, which claims jobs for half of its slots at once."""
+"""A PgQueuer worker on asyncpg and uvloop."""
 
 import asyncpg
 import uvloop
@@ -19,7 +19,9 @@ async def main() -> None:
     queuer = PgQueuer(AsyncpgDriver(await asyncpg.connect(options.url)))
     for number in range(options.handlers):
         queuer.entrypoint(f"job_{number}")(run_job)
-    await queuer.qm.run(batch_size=options.concurrency // 2, max_concurrent_tasks=options.concurrency)
+    # A full batch is faster for no-op jobs, and half a batch for jobs that take time.
+    batch_size = options.concurrency // 2 if options.duration_factor else options.concurrency
+    await queuer.qm.run(batch_size=batch_size, max_concurrent_tasks=options.concurrency)
 
 
 uvloop.run(main())
