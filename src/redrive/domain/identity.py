@@ -28,6 +28,7 @@ Earlier releases encoded each part in the type that it was given, and their tomb
 ledger that has such *legacy* IDs therefore looks up the ID of every spelling of a key.
 """
 
+import binascii
 import enum
 import hashlib
 import itertools
@@ -45,7 +46,7 @@ Key = KeyPart | Sequence[KeyPart]
 
 _PREAMBLE: Final = b"redrive\x01"
 _ALPHABET: Final = "0123456789abcdefghjkmnpqrstvwxyz"
-_PAIRS: Final = [high + low for high in _ALPHABET for low in _ALPHABET]
+_ALPHABET_BYTES: Final = _ALPHABET.encode()
 """Lookup table that encodes two characters at a time, because IDs are formatted on the hot path."""
 _DECODE: Final = {
     **{c: i for i, c in enumerate(_ALPHABET)},
@@ -286,13 +287,9 @@ def attempt_id(delivery: bytes, fence: int) -> bytes:
 
 def to_text(prefix: str, raw: bytes) -> str:
     """Format a 16-byte ID as the prefix, an underscore and 26 lower-case Crockford base32 characters."""
-    n = int.from_bytes(raw, "big")
-    pair = _PAIRS
-    return (
-        f"{prefix}_{pair[n >> 120]}{pair[n >> 110 & 1023]}{pair[n >> 100 & 1023]}{pair[n >> 90 & 1023]}"
-        f"{pair[n >> 80 & 1023]}{pair[n >> 70 & 1023]}{pair[n >> 60 & 1023]}{pair[n >> 50 & 1023]}"
-        f"{pair[n >> 40 & 1023]}{pair[n >> 30 & 1023]}{pair[n >> 20 & 1023]}{pair[n >> 10 & 1023]}{pair[n & 1023]}"
-    )
+    # Base32 encodes groups of five bytes. The first six characters hold only the added zeros.
+    digits = binascii.b2a_base32(raw.rjust(20, b"\0"), alphabet=_ALPHABET_BYTES)
+    return f"{prefix}_{digits[6:].decode()}"
 
 
 def from_text(prefix: str, text: str) -> bytes:
