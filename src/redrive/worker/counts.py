@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -46,8 +46,13 @@ class _Health:
     longest_us: int = 0
     acknowledged: int = 0
     unacknowledged: int = 0
-    succeeded_types: set[str] = field(default_factory=set)
-    failed_types: set[str] = field(default_factory=set)
+    succeeded_types: tuple[str, ...] = ()
+    failed_types: tuple[str, ...] = ()
+
+
+def _with_type(types: tuple[str, ...], name: str) -> tuple[str, ...]:
+    """Add a name to sorted, distinct names. Most destinations have one, for which a set is much more costly."""
+    return tuple(sorted({*types, name})) if types else (name,)
 
 
 def _health_of(handler: str, outcome: Outcome) -> bool | None:
@@ -107,11 +112,11 @@ class AttemptCounters:
             last_started_at = max(map(itemgetter(1), times))
             if is_healthy is True:
                 health.succeeded += len(times)
-                health.succeeded_types.add(event_type or handler)
+                health.succeeded_types = _with_type(health.succeeded_types, event_type or handler)
                 health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
             elif is_healthy is False:
                 health.failed += len(times)
-                health.failed_types.add(event_type or handler)
+                health.failed_types = _with_type(health.failed_types, event_type or handler)
                 health.failed_started_at = max(health.failed_started_at, last_started_at)
             elif is_delay:  # not counted, but a probe without a result would keep all other jobs waiting
                 health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
@@ -136,8 +141,8 @@ class AttemptCounters:
                 health.longest_us,
                 health.acknowledged,
                 health.unacknowledged,
-                tuple(sorted(health.succeeded_types)),
-                tuple(sorted(health.failed_types)),
+                health.succeeded_types,
+                health.failed_types,
             )
             for destination, health in health_by_destination.items()
         ]
