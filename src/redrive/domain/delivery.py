@@ -150,7 +150,7 @@ class Lease(NamedTuple):
     event_type: str | None
     occurred_at: int | None
     options: str | None = None
-    """The job's encoded options or the event's version, if any. See :mod:`redrive.domain.job_options`."""
+    """The encoded options of the job or webhook, if it has any. See :mod:`redrive.domain.job_options`."""
 
     @property
     def is_sensitive(self) -> bool:

@@ -225,6 +225,11 @@ def event_version_of(text: str | None) -> int | None:
     return None if text is None else json.loads(text).get("event_version")
 
 
+def is_ordered_event(text: str | None) -> bool:
+    """Return whether the options in a webhook's lease show that it belongs to a sequence."""
+    return text is not None and "is_ordered" in json.loads(text)
+
+
 def enqueued_at_of(text: str | None) -> int | None:
     """Return the enqueue time that :func:`encode_options` stored, if any."""
     return None if text is None else json.loads(text).get("enqueued_at")

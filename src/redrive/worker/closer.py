@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 from collections import Counter
 from collections.abc import Callable
 from operator import attrgetter
@@ -13,6 +14,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
 from redrive.domain.ports import RowRejected, WorkLedger
 from redrive.domain.text import escape_controls
+from redrive.domain.units import SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt, LedgerError
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
@@ -23,6 +25,9 @@ MAX_BATCH: Final = 1000
 LINGER_S: Final = 0.01
 """Seconds for which a prefetching worker collects outcomes, unless it already has ``_SMALL_BATCH`` of them."""
 _SMALL_BATCH: Final = 32
+_MAX_DELAY_S: Final = 0.05
+_DELAY_SHARE: Final = 0.25
+"""The longest delay of an outcome as a share of its attempt's duration, which bounds the added risk of a duplicate."""
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_LAST_S: Final = 5.0
 _SHUTDOWN_RETRY_S: Final = 0.1
@@ -85,7 +90,10 @@ class OutcomeWriter:
         self._processed_count = 0
         """Number of outcomes recorded, permanently rejected or postponed."""
         self._wake = asyncio.Event()
-        """Set while ``_pending`` has outcomes to write."""
+        """Set when ``_pending`` has outcomes that must be written now."""
+        self._delay_timer: asyncio.TimerHandle | None = None
+        """Sets ``_wake`` when the first delayed outcome must be written."""
+        self._delayed_until = math.inf
         self._shutting_down = asyncio.Event()
         self._all_recorded = asyncio.Event()
         self._all_recorded.set()
@@ -106,16 +114,36 @@ class OutcomeWriter:
         """The number of outcomes not yet recorded."""
         return len(self._pending) + len(self._postponed)
 
-    def add(self, closing: AttemptCompletion) -> None:
-        """Queue an outcome."""
+    def add(self, closing: AttemptCompletion, *, can_wait: bool = False) -> None:
+        """Queue an outcome. If it ``can_wait`` and frees no permit, delay it briefly to share a commit with others."""
         if not self._pending:
-            self._wake.set()
             self._all_recorded.clear()
         self._pending.append(closing)
+        if can_wait and not self._is_urgent(closing):
+            self._wake_within(min(_MAX_DELAY_S, _DELAY_SHARE * closing.duration_us / SECOND))
+        else:
+            self._wake.set()
+
+    def _is_urgent(self, closing: AttemptCompletion) -> bool:
+        frees_permit = self.hint_always or closing.seq in self.limited_seqs
+        return frees_permit or len(self._pending) >= _SMALL_BATCH or self._shutting_down.is_set()
+
+    def _wake_within(self, delay_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        if (wake_at := loop.time() + delay_s) < self._delayed_until:
+            self._cancel_delay()
+            self._delay_timer, self._delayed_until = loop.call_at(wake_at, self._wake.set), wake_at
+
+    def _cancel_delay(self) -> None:
+        if self._delay_timer is not None:
+            self._delay_timer.cancel()
+            self._delay_timer, self._delayed_until = None, math.inf
 
     def shorten_retries(self) -> None:
-        """Shorten retry delays for shutdown."""
+        """Shorten retry delays for shutdown, and stop delaying outcomes."""
         self._shutting_down.set()
+        if self._pending:
+            self._wake.set()
         self._requeue_postponed()
 
     async def wait_until_empty(self) -> None:
@@ -135,6 +163,8 @@ class OutcomeWriter:
 
     async def run(self) -> None:
         """Record outcomes until cancelled."""
+        if self._pending:  # an earlier run may have been cancelled during a write
+            self._wake.set()
         try:
             await self._run()
         finally:
@@ -146,13 +176,15 @@ class OutcomeWriter:
         """Write queued outcomes in batches, retrying with backoff while the ledger is unavailable."""
         delay_s = _RETRY_FIRST_S
         while True:
-            batch = await self._next_batch()
+            if not (batch := await self._next_batch()):
+                continue
             try:
                 postponed = await self._close(batch)
             except LedgerError as exc:
                 if self.healthy:
                     _log.error("outcomes cannot be stored, claiming stops until they can: %s", exc)
                 self.healthy = False
+                self._wake.set()
                 self._log_unrecorded()
                 # Add jitter so that workers do not all retry at once.
                 await self._pause(delay_s * (0.5 + self._random()))
@@ -178,16 +210,17 @@ class OutcomeWriter:
             # Wake the claim loop if a failure may have scheduled a retry, or a concurrency limit may have room again.
             if self.hint_always or freed_seqs or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
-            if not self._pending:
-                self._wake.clear()
-                if not self._postponed:
-                    self._unexplained_failures.record_success()
-                    self._all_recorded.set()
+            if not self.backlog:
+                self._unexplained_failures.record_success()
+                self._all_recorded.set()
 
     async def _next_batch(self) -> list[AttemptCompletion]:
         await self._wake.wait()
         if self.lingers and len(self._pending) < _SMALL_BATCH:
             await asyncio.sleep(LINGER_S)
+        self._cancel_delay()
+        if len(self._pending) <= MAX_BATCH:
+            self._wake.clear()
         return self._pending[:MAX_BATCH]
 
     async def _pause(self, seconds: float) -> None:

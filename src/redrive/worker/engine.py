@@ -9,6 +9,8 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import AttemptCompletion, Lease
 from redrive.domain.handlers import CLEANUP, WEBHOOK, executor_of
+from redrive.domain.job_options import is_ordered_event
+from redrive.domain.outcome import SUCCESS
 from redrive.domain.ports import (
     ClaimResult,
     Handler,
@@ -534,7 +536,15 @@ class Worker:
 
     def _close(self, completion: AttemptCompletion) -> None:
         """Queue a finished attempt's outcome to be written to the ledger."""
-        self._outcome_writer.add(completion)
+        self._outcome_writer.add(completion, can_wait=self._can_wait(completion))
+
+    def _can_wait(self, completion: AttemptCompletion) -> bool:
+        """Return whether other webhooks are about to end, and no caller, sequence or claim needs this outcome."""
+        lease = completion.lease
+        if self._slots.in_webhook_slots <= 1 or lease is None or lease.handler != WEBHOOK:
+            return False
+        is_backing_up = self._outcome_writer.backlog >= self._unfitted_slots  # twice as many would stop claims
+        return completion.outcome.kind in SUCCESS and not (is_backing_up or is_ordered_event(lease.options))
 
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
         """Report a finished attempt to the load tracking and claim planner. After a cleanup job, claim again."""

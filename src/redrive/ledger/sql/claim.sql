@@ -186,8 +186,10 @@ FROM (
          CASE WHEN s.generation = 0 THEN d.policy_version
               ELSE (SELECT g.policy_version FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation)
          END AS policy_version, e.event_id, e.event_type, e.occurred_at, s.available_at, s.priority,
-         coalesce('{"priority":2,"event_version":' || e.payload_version || '}',
-                  (SELECT o.options FROM job_options o WHERE o.seq = s.seq)) AS options
+         CASE WHEN e.payload_version IS NOT NULL OR (s.blocked_us IS NOT NULL AND e.event_id IS NOT NULL)
+              THEN '{"priority":2,"event_version":' || coalesce(e.payload_version, 'null')
+                   || CASE WHEN s.blocked_us IS NOT NULL THEN ',"is_ordered":true}' ELSE '}' END
+              ELSE (SELECT o.options FROM job_options o WHERE o.seq = s.seq) END AS options
   FROM json_each(?1) c
   CROSS JOIN delivery_state s ON s.seq = c.value
   CROSS JOIN delivery d ON d.seq = s.seq

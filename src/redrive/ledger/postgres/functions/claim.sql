@@ -26,7 +26,7 @@
 --
 -- The remaining parameters are the worker's round-robin positions: see select_fairly. The last row is not a delivery.
 -- Its info column holds the new positions and the throttling status as JSON. In the other rows, info holds the job's
--- options, the event's version (see event_options), or null.
+-- options, a webhook's options (see webhook_options), or null.
 CREATE OR REPLACE FUNCTION {schema}.reserve(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                             lease_us bigint, since bigint, lost boolean, solo boolean,
                                             at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
@@ -71,8 +71,9 @@ BEGIN
   IF lost THEN
     RETURN QUERY SELECT a.*, CASE WHEN a.event_id IS NULL
                    THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
-                   ELSE (SELECT {schema}.event_options(e.payload_version) FROM {schema}.event e
-                         WHERE e.event_id = a.event_id) END
+                   ELSE (SELECT {schema}.webhook_options(e.payload_version,
+                                  EXISTS (SELECT FROM {schema}.order_member m WHERE m.seq = a.seq))
+                         FROM {schema}.event e WHERE e.event_id = a.event_id) END
                  FROM {schema}.adopt(by_worker, lease_us, since) a;
     IF FOUND THEN
       RETURN;
@@ -150,8 +151,9 @@ BEGIN
     c.leased := c.leased || {schema}.lease(c);
     RETURN QUERY SELECT l.*, CASE WHEN l.event_id IS NULL
                    THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
-                   ELSE (SELECT {schema}.event_options(e.payload_version) FROM {schema}.event e
-                         WHERE e.event_id = l.event_id) END
+                   ELSE (SELECT {schema}.webhook_options(e.payload_version,
+                                  EXISTS (SELECT FROM {schema}.order_member m WHERE m.seq = l.seq))
+                         FROM {schema}.event e WHERE e.event_id = l.event_id) END
                  FROM {schema}.leases(c.leased) l;
   ELSIF selected <> '{}' THEN
     -- This is lease and leases in one statement. Updating by ctid is safe because the rows are locked.
@@ -163,7 +165,7 @@ BEGIN
           parked = NULL, limited = s.seq = ANY (c.limited_seqs)
       WHERE s.ctid = ANY (selected) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
       RETURNING s.seq, s.priority, s.available_at, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence,
-                s.deferrals, s.ambiguous
+                s.deferrals, s.ambiguous, s.blocked_us IS NOT NULL AS is_ordered
     )
     SELECT s.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, s.generation, s.attempt, s.max_attempts,
            s.deadline_at, s.fence, now_us, now_us + lease_us, s.deferrals, s.ambiguous = 1, d.envelope_version,
@@ -172,7 +174,8 @@ BEGIN
                 ELSE (SELECT h.policy_version FROM {schema}.generation h
                       WHERE h.seq = s.seq AND h.generation = s.generation) END,
            e.event_id, e.event_type, e.occurred_at, s.available_at,
-           CASE WHEN e.payload_version IS NOT NULL THEN {schema}.event_options(e.payload_version)
+           CASE WHEN e.payload_version IS NOT NULL OR (s.is_ordered AND e.event_id IS NOT NULL)
+                THEN {schema}.webhook_options(e.payload_version, s.is_ordered)
                 WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
                 THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = s.seq) END
     FROM (SELECT * FROM leased l ORDER BY l.priority, l.available_at, l.seq) s
@@ -212,11 +215,15 @@ BEGIN
 END
 $$;
 
--- Encode an event's payload version in the format of a job's options. Null stays null.
-CREATE OR REPLACE FUNCTION {schema}.event_options(payload_version int) RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT '{"priority":2,"event_version":' || payload_version::text || '}'
+-- Encode an event's payload version, and whether its delivery is in a sequence, in the format of a job's options.
+-- Return null if it has neither.
+CREATE OR REPLACE FUNCTION {schema}.webhook_options(payload_version int, is_ordered boolean) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT CASE WHEN payload_version IS NOT NULL OR is_ordered THEN
+    '{"priority":2,"event_version":' || coalesce(payload_version::text, 'null')
+      || CASE WHEN is_ordered THEN ',"is_ordered":true}' ELSE '}' END END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.event_options TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.webhook_options TO PUBLIC;   -- see claim_parking.sql
 
 -- Start a claim for want deliveries. It has no room while all work is paused or blocked.
 CREATE OR REPLACE FUNCTION {schema}.new_claim(by_worker int, lease_us bigint, now_us bigint, want int, gated boolean,
