@@ -90,6 +90,7 @@ class DutyHost:
     discover_pools: Callable[[], Awaitable[bool]] | None = None
     exits_when_idle: bool = False
     is_draining: Callable[[], bool] = lambda: False
+    needs_report: Callable[[], bool] | None = None
 
 
 def create_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
@@ -112,7 +113,9 @@ def _ledger_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
         BatchWatcher(ledger),
         _Replays(ledger),
         FunctionDuty(DutyKind.REAPING, app.worker_settings.reap_s, host.reap),
-        FunctionDuty(DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested),
+        FunctionDuty(
+            DutyKind.STATISTICS, REPORT_S, host.report, urgent=host.report_requested, has_work=host.needs_report
+        ),
         FunctionDuty(
             DutyKind.BREAKERS,
             BREAKERS_INTERVAL_S,

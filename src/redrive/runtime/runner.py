@@ -331,7 +331,9 @@ def _host(
         return not is_dormant() and await pools.discover(worker.wake)  # a dormant worker leaves this to the relay
 
     host = DutyHost(roles, lambda: worker.number, worker.reap, worker.report, worker.tally.urgent, discover_pools)
-    return replace(host, exits_when_idle=exits_when_idle, is_draining=lambda: worker.is_stopping)
+    return replace(
+        host, exits_when_idle=exits_when_idle, is_draining=lambda: worker.is_stopping, needs_report=worker.needs_report
+    )
 
 
 def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:

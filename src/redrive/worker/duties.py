@@ -28,6 +28,7 @@ class Duty:
         subject: The duty's queue, for logs, if a process has several duties of this kind.
         signal: On PostgreSQL, the signal that triggers a run instead of ``every_s``.
         urgent: An event that triggers a run at once.
+        has_work: A thread-safe check that returns False if a run would do nothing.
     """
 
     def __init__(
@@ -38,11 +39,19 @@ class Duty:
         subject: str | None = None,
         signal: WorkSignal | None = None,
         urgent: asyncio.Event | None = None,
+        has_work: Callable[[], bool] | None = None,
     ) -> None:
         self.kind = kind
         self.name = kind.label if subject is None else f"{kind.label} of {subject}"
         self.task = MaintenanceTask(
-            self.name, every_s, self._run_and_report, urgent, DutyRole.WORKER in kind.roles, signal, self.close
+            self.name,
+            every_s,
+            self._run_and_report,
+            urgent,
+            DutyRole.WORKER in kind.roles,
+            signal,
+            self.close,
+            has_work,
         )
         """The loop that repeats this duty."""
         self.has_worked = False
@@ -103,8 +112,9 @@ class FunctionDuty(Duty):
         *,
         signal: WorkSignal | None = None,
         urgent: asyncio.Event | None = None,
+        has_work: Callable[[], bool] | None = None,
     ) -> None:
-        super().__init__(kind, every_s, signal=signal, urgent=urgent)
+        super().__init__(kind, every_s, signal=signal, urgent=urgent, has_work=has_work)
         self._function = function
 
     async def _run(self, final: bool) -> DutyResult:

@@ -677,6 +677,10 @@ class Worker:
             reaped=on_reaped,
         )
 
+    def needs_report(self) -> bool:
+        """Return whether :meth:`report` has anything to do. Thread-safe."""
+        return self._slots.busy or self._slots.stuck.long_count > 0 or self.tally.has_activity
+
     async def report(self) -> None:
         """Write the statistics collected since the last report. This is a maintenance task."""
         stuck = self._slots.stuck

@@ -1,6 +1,7 @@
 """The loops that repeat a process's background duties and its other periodic tasks. Only these loops sleep."""
 
 import asyncio
+import contextlib
 import contextvars
 import threading
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -18,8 +19,14 @@ SIGNAL_INTERVAL_S: Final = 1.5
 """Average seconds between two reads of the signals."""
 _SIGNALLED_INTERVAL_S: Final = 600.0
 """Average seconds after which a task runs without its signal."""
+_WATCHED_INTERVAL_S: Final = 15.0
+"""Seconds after which a watched task runs anyway, in case the thread that watches it is stuck."""
 _reused_threads: contextvars.ContextVar[DaemonExecutor | None] = contextvars.ContextVar("duty_threads", default=None)
 """The thread pool of the running :class:`Maintenance`."""
+
+
+WatchWork = Callable[[Callable[[], bool], float, Callable[[], None]], contextlib.AbstractContextManager[bool]]
+"""Repeats a check at an interval in another thread, which calls back if it finds work. Yields False if it cannot."""
 
 
 class DutyResult(NamedTuple):
@@ -53,6 +60,10 @@ class MaintenanceTask:
     """The signal that triggers a run instead of ``every_s``, if the tasks are passed through :func:`on_signals`."""
     close: Callable[[], Awaitable[None]] | None = None
     """Called when the loop ends."""
+    has_work: Callable[[], bool] | None = None
+    """A cheap, thread-safe check that returns False if a run would do nothing. It may block."""
+    watch: WatchWork | None = None
+    """Repeats ``has_work`` in a thread that is awake anyway, so that the task sleeps until it has work."""
 
 
 def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[WorkSignal]]) -> list[MaintenanceTask]:
@@ -64,8 +75,11 @@ def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[W
         for signal in events.keys() & await read_in_thread():
             events[signal].set()
 
+    def has_signal() -> bool:
+        return not events.keys().isdisjoint(read())
+
     return [
-        MaintenanceTask("checking for maintenance work", SIGNAL_INTERVAL_S, trigger),
+        MaintenanceTask("checking for maintenance work", SIGNAL_INTERVAL_S, trigger, has_work=has_signal),
         *(
             task if task.signal is None else replace(task, every_s=_SIGNALLED_INTERVAL_S, urgent=events[task.signal])
             for task in tasks
@@ -126,19 +140,36 @@ class Maintenance:
     async def _repeat(self, job: MaintenanceTask, running: asyncio.Future[None]) -> None:
         failures = FailureStreak(job.name, self._random)
         pause_s = min(job.every_s, START_DELAY_S) * (0.5 + self._random())
+        can_watch = False
         while not running.cancelled():
-            await _wait(pause_s, job.urgent)
-            pause_s = job.every_s * (0.5 + self._random())
+            await (_wait_for_work(job, pause_s) if can_watch else _wait(pause_s, job.urgent))
+            pause_s, can_watch = job.every_s * (0.5 + self._random()), False
             try:
                 result = await job.run()
             except Exception as exc:
                 pause_s = max(pause_s, failures.record_failure(exc))
                 continue
             failures.record_success()
+            can_watch = not isinstance(result, DutyResult) or result.again_s is None
             if isinstance(result, DutyResult) and not running.cancelled():
                 if result.rest_s:
                     await asyncio.sleep(result.rest_s)
                 pause_s = pause_s if result.again_s is None else result.again_s
+
+
+async def _wait_for_work(job: MaintenanceTask, pause_s: float) -> None:
+    """Wait until the task's check finds work or, if no thread can watch it, for ``pause_s`` seconds."""
+    if job.watch is None or job.has_work is None:
+        await _wait(pause_s, job.urgent)
+        return
+    loop, woken = asyncio.get_running_loop(), job.urgent or asyncio.Event()
+
+    def on_work() -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has closed
+            loop.call_soon_threadsafe(woken.set)
+
+    with job.watch(job.has_work, job.every_s, on_work) as is_watched:
+        await _wait(max(pause_s, _WATCHED_INTERVAL_S) if is_watched else pause_s, woken)
 
 
 async def _wait(seconds: float, urgent: asyncio.Event | None) -> None:

@@ -39,6 +39,11 @@ class WorkerStatistics:
         self._queue_waits_us: list[int] = []
         self._claims = self._empty_claims = self._lock_wait_us = 0
 
+    @property
+    def has_activity(self) -> bool:
+        """Whether :meth:`drain_report` has anything to report or reset. Other threads may read this."""
+        return bool(self._claims or self.counts or self._recently_failing)
+
     def record_claim(self, claimed: ClaimResult) -> None:
         """Count a claim, with each tenant's leases and queue wait time."""
         self._claims += 1

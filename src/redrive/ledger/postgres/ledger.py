@@ -414,6 +414,16 @@ class PostgresLedger:
     def watch_due(self, known: NextDue, on_change: Callable[[], None]) -> AbstractContextManager[bool]:
         return self._poller.watch_due(known, on_change)
 
+    def watch_work(
+        self, has_work: Callable[[], bool], every_s: float, on_work: Callable[[], None]
+    ) -> AbstractContextManager[bool]:
+        """Run a periodic task's check in the listener's thread. See :meth:`PollState.watch_work`."""
+        return self._poller.watch_work(has_work, every_s, on_work)
+
+    def overdue_sync(self) -> bool:
+        """Return the result of :meth:`overdue`. May block."""
+        return self._poller.overdue()
+
     def estimate(self) -> int:
         return self._transactions.estimate()
 

@@ -4,6 +4,7 @@ import contextlib
 import os
 import time
 from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from redrive.domain.identity import compute_route_id
@@ -38,6 +39,16 @@ class PollResult(NamedTuple):
     """When a lock or sequence next needs a review."""
 
 
+@dataclass(slots=True, eq=False)
+class _Check:
+    """A periodic task's check for work. ``due_at`` is the monotonic time of its next run."""
+
+    has_work: Callable[[], bool]
+    every_s: float
+    due_at: float
+    on_work: Callable[[], None]
+
+
 class PollState:
     """One process's polling state. Safe to use from any thread."""
 
@@ -52,6 +63,7 @@ class PollState:
         self._last_poll: PollResult | None = None
         self._watches: dict[Callable[[], None], tuple[list[int], NextDue]] = {}
         """For the callback of each waiting worker, its route IDs and the due time that it knows."""
+        self._checks: set[_Check] = set()
 
     def stamp(self) -> int:
         """Return a number that changes whenever a poll is due."""
@@ -79,8 +91,41 @@ class PollState:
         finally:
             del self._watches[on_change]
 
+    @contextlib.contextmanager
+    def watch_work(self, has_work: Callable[[], bool], every_s: float, on_work: Callable[[], None]) -> Iterator[bool]:
+        """Call ``has_work`` after the listener's polls, about every ``every_s`` seconds. Yield False if there are none.
+
+        Waking a thread costs more than a check. ``on_work`` is called in the listener's thread if the check returns
+        True or raises, or if the listener stops.
+        """
+        if every_s < LISTENING_POLL_INTERVAL_S:
+            yield False
+            return
+        check = _Check(has_work, every_s, time.monotonic() + every_s, on_work)
+        self._checks.add(check)
+        try:
+            yield self._notifier.listening  # read last, as in watch_due
+        finally:
+            self._checks.remove(check)
+
     def poll_watches(self) -> None:
-        """Wake each waiting worker, unless the listener is running and a poll confirms that it can sleep on."""
+        """Wake each waiting worker and task, unless the listener is running and confirms that it can sleep on."""
+        self._poll_due_times()
+        self._run_checks()  # second, so that overdue() reuses the poll
+
+    def _run_checks(self) -> None:
+        now = time.monotonic()
+        for check in self._checks.copy():
+            if self._notifier.listening:
+                if check.due_at > now + LISTENING_POLL_INTERVAL_S / 2:  # a later poll is closer to that time
+                    continue
+                check.due_at = now + check.every_s
+                with contextlib.suppress(Exception):  # the task repeats the query, and reports the error
+                    if not check.has_work():
+                        continue
+            check.on_work()
+
+    def _poll_due_times(self) -> None:
         for on_change, (route_ids, known) in self._watches.copy().items():
             with contextlib.suppress(Exception):  # the worker repeats the query, and reports the error
                 is_unchanged = self._notifier.listening and self.next_due(route_ids, known.after) == known.due_at
