@@ -34,7 +34,7 @@ USERS: Final = {"admin": None, "tenant": frozenset({SUBJECT})}
 CHANGING_COMMANDS: Final = {command for name, command in COMMAND_OF.items() if OPERATIONS[name].changes}
 OTHER_ARGUMENTS: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
     **dict.fromkeys(("check", "config", "config version", "status metrics"), (Kind.READ, ())),
-    "policy tune": (Kind.BULK_READ, ()),
+    "policy tune": (Kind.BULK_READ, (f"--tenant={SUBJECT}",)),
     "token portal-link": (Kind.CHANGE, ("/portal", "--tenant=tenant-00001")),
     "enqueue": (
         Kind.CHANGE,

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.cleanup_rig import POLICY
 from tests.support.cli_rig import environment, ok, write
 
 from redrive import Context, Permanent, Redrive
@@ -104,6 +105,14 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
     assert {name for name in modules if name.startswith("redrive.cli.commands.")} == {"redrive.cli.commands.status"}
     unused = {"psycopg" if dialect == "sqlite" else "sqlite3", "sqlalchemy", "redrive.sweeps", "redrive.brokers"}
     assert modules & {*unused, *OPTIONAL_FEATURES} == set()
+
+
+@pytest.mark.slow
+def test_cleanup_policy_does_not_make_an_unrelated_command_import_the_sweep_services(folder: Path) -> None:
+    ok("init")
+    write(folder, [("cleanup.toml", POLICY)])
+    modules = imported_modules(folder, "worker", "list", "--config", "cleanup.toml")
+    assert modules & {"sqlalchemy", "redrive.sweeps.service"} == set()
 
 
 @pytest.mark.slow

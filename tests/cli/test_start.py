@@ -325,7 +325,7 @@ def test_keyboard_interrupt_exits_130(folder: Path, monkeypatch: pytest.MonkeyPa
     def interrupted(self: object, *, handlers: bool = False) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(session.CliSession, "app", interrupted)
+    monkeypatch.setattr(session.CliSession, "_open_app", interrupted)
     result = run("status")
     assert (result.code, result.out, result.err) == (130, "", "error: interrupted\n")
 
@@ -338,7 +338,7 @@ def test_unexpected_exception_is_reported_by_class_and_location_without_its_mess
     def broken(self: object, *, handlers: bool = False) -> None:
         raise ZeroDivisionError("whsec_whatever was in it")
 
-    monkeypatch.setattr(session.CliSession, "app", broken)
+    monkeypatch.setattr(session.CliSession, "_open_app", broken)
     result = run("status")
     assert (result.code, result.out) == (1, "")
     assert "unexpected ZeroDivisionError at test_start.py:" in result.err

@@ -133,7 +133,7 @@ class CommandLine(Library):
         self.client, self.monkeypatch = world.client_with(self.token), monkeypatch
         monkeypatch.setenv("REDRIVE_TOKEN", self.token)
         if actor.is_unrestricted:  # the world's application has the test's clock, schedules and policy
-            monkeypatch.setattr(CliSession, "app", lambda session, handlers=False: world.app)
+            monkeypatch.setattr(CliSession, "_open_app", lambda session, handlers: world.app)
             monkeypatch.setattr(CliSession, "actor", property(lambda session: actor.within(session.selected_tenant)))
 
     def call(self, name, arguments):

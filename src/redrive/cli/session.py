@@ -109,6 +109,12 @@ class CliSession:
         environment or address policy unset, or use ``default_retention``. Raises :class:`ConfigError` if the
         application contradicts the settings, or if the ledger URL points to an API server.
         """
+        app = self._open_app(handlers=handlers)
+        AppInternals(app).register_policies()
+        return app
+
+    def _open_app(self, *, handlers: bool) -> Redrive:
+        """Return the application without registering its cleanup policies, whose imports double the start-up time."""
         if self._app is not None:
             return self._app
         settings = self.settings
@@ -134,7 +140,6 @@ class CliSession:
         else:
             self._share_settings()
             app = Redrive(settings.ledger)
-        AppInternals(app).register_policies()
         AppInternals(app).attribute_to("cli", f"cli:{settings.actor}"[:200])
         self._app = app
         return app
@@ -175,7 +180,9 @@ class CliSession:
 
     def backend(self, *, handlers: bool = False) -> Redrive | RemoteApp:
         """Return the application or the API client, confined to the selected tenant."""
-        backend: Redrive | RemoteApp = self.api_client or self.app(handlers=handlers)
+        backend: Redrive | RemoteApp = self.api_client or (
+            self.app(handlers=True) if handlers else self._open_app(handlers=False)
+        )
         return backend if self.selected_tenant is None else bind(backend, self.actor)
 
     @property
