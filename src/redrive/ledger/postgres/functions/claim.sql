@@ -60,10 +60,11 @@ DECLARE
   candidates  bigint[] := of_routes;       -- the routes that may have a ready delivery
   permit_seqs bigint[] := '{}';
 BEGIN
-  -- This worker's outcomes hold this lock if they are about to unblock deliveries for this claim (see handovers.py).
-  PERFORM pg_advisory_xact_lock_shared('{schema}.worker'::regclass::oid::int, by_worker);
-  -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
-  PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans();
+  PERFORM
+    -- This worker's outcomes hold this lock if they are about to unblock deliveries for this claim (see handovers.py).
+    pg_advisory_xact_lock_shared('{schema}.worker'::regclass::oid::int, by_worker),
+    -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
+    pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans();
   IF {schema}.is_copy() THEN
     RAISE EXCEPTION 'the ledger is a restored or copied one' USING ERRCODE = 'RD004';
   END IF;
