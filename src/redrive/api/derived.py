@@ -98,7 +98,7 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
         arguments = request.read(sent, caller)
         may_duplicate = route.idempotent_with is not None or request.is_per_tenant
         with non_idempotent_write(repeatable=not may_duplicate or request.is_safe_to_repeat(arguments)):
-            result = method(service, **arguments, actor=caller.actor)
+            result = _call(method, service, sent, {**arguments, "actor": caller.actor})
         if (page := _to_page(result, method, sent)) is not None:
             return page
         if route.sends_id:
@@ -112,6 +112,15 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
     view.__doc__ = find_description(route.name) or _method_description(method)
     view.__annotations__ = {"return": response_type or request.result_type}
     return view
+
+
+def _call(method: Callable[..., Any], service: Any, sent: Mapping[str, Any], arguments: Mapping[str, Any]) -> Any:
+    """Call an operation, or its route's page reader. That reads one more item, which shows whether a page follows."""
+    route = rest_request(method).route
+    if route.page_reader is None:
+        return method(service, **arguments)
+    declaration_of(method).authorize(arguments["actor"])
+    return getattr(service, route.page_reader)(sent.get("after"), sent.get("limit", route.page_size) + 1, **arguments)
 
 
 def _to_page(result: Any, method: Callable[..., Any], sent: Mapping[str, Any]) -> PageResponse[Any] | None:

@@ -84,7 +84,7 @@ def _unmasked(settings: DestinationSettings, row: DestinationRow) -> Destination
     return replace(settings, url=row.url)
 
 
-def _page_key(destination: Destination) -> str:
+def _page_key(destination: Destination | DestinationRow) -> str:
     return f"{destination.tenant} {destination.name} {destination.destination_id}"
 
 
@@ -323,7 +323,7 @@ class Destinations:
         Role.VIEWER,
         "view destinations",
         BY_EVENT_TYPE,
-        declaration.get("/destinations", "list_destinations", page_key=_page_key),
+        declaration.get("/destinations", "list_destinations", page_key=_page_key, page_reader="_list_page"),
     )
     def list(
         self, *, tenant: str | None = None, removed: bool = False, actor: str = "library"
@@ -335,10 +335,18 @@ class Destinations:
             removed: List the removed destinations instead.
             actor: User whose permissions apply.
         """
+        return self._list_page(None, None, tenant=tenant, removed=removed, actor=actor)
+
+    def _list_page(
+        self, after: str | None, limit: int | None, *, tenant: str | None = None, removed: bool = False, actor: str
+    ) -> builtins.list[Destination]:
+        """Return up to ``limit`` destinations that follow the API's cursor ``after``, or all without a limit."""
 
         def query(tx: Tx) -> list[DestinationRecord]:
-            rows = lookup.visible_destinations(tx, actor, tenant)
-            destination_ids = [row.destination_id for row in rows if row.removed == removed]
+            rows = [row for row in lookup.visible_destinations(tx, actor, tenant) if row.removed == removed]
+            if limit is not None:
+                rows = sorted((row for row in rows if after is None or _page_key(row) > after), key=_page_key)[:limit]
+            destination_ids = [row.destination_id for row in rows]
             records = read_records(tx, destination_ids)
             return [records[destination_id] for destination_id in destination_ids]
 
