@@ -93,7 +93,7 @@ def time_console(timings: Timings, app: Redrive, user: str, targets: Targets) ->
             browser.wait(browser.open(route, f"tenant={SUBJECT}" if needs_tenant else ""))
     if USERS[user]:
         return
-    wide_previews = {path: path for path in ("/recover?handler=mail", "/bulk/discard?handler=bill")}
+    wide_previews = {path: path for path in ("/recover?handler=mail", "/bulk/discard?handler=webhook")}
     for label, url in (pages(app, targets.busiest) | search_pages(app) | wide_previews).items():
         path, _, query = url.partition("?")
         route = re.sub(r"\b[a-z]{3}_[0-9a-z]{26}", "{id}", path)

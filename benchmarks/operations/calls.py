@@ -32,8 +32,14 @@ REASON: Final = tenancy.REASON
 OPERATIONS: Final = tenancy.OPERATIONS | {
     f"endpoints.{method.__name__}": declaration_of(method) for method in operations_of(Endpoints)
 }
-WHOLE_LEDGER: Final = frozenset({"operations.verify", "audit.verify", "audit.export", "diagnose"})
-BULK_READS: Final = WHOLE_LEDGER | {"dead_letters.export"}
+WHOLE_LEDGER: Final = frozenset({"operations.verify", "audit.verify", "audit.export", "diagnose", "destinations.rekey"})
+BULK_READS: Final = {
+    *("operations.verify", "audit.verify", "audit.export", "diagnose", "dead_letters.export", "sweeps.export"),
+    "destinations.list",  # returns every destination, which takes the client ten requests
+    *("sweeps.check", "sweeps.rehearse"),  # their command counts the rows of every swept table
+    "preview_resend",  # lists every selected event
+    "sweeps.preview_restore",  # restores every batch, and rolls it back
+}
 UNTIMED: Final[Mapping[str, str]] = {
     "operations.repair_clock": "SQLite only",
     **dict.fromkeys(("adopt_ledger", "rename_environment"), "needs a ledger of another environment"),

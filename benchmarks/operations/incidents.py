@@ -59,7 +59,7 @@ def time_replay(app: Redrive, browser: Browser) -> None:
 
 def time_outage(app: Redrive, browser: Browser, destination: str, sizes: Sizes) -> None:
     """Time the pages of a destination with a large backlog, a hundredth of which has unknown outcomes."""
-    waiting = ledger_fill.fill(app.url, sizes.deliveries // 4, "webhook", destination=destination)
+    waiting = ledger_fill.fill(app.url, sizes.deliveries // 10, "webhook", destination=destination)
     ledger_fill.doubt(app.url, waiting[: len(waiting) // 100])
     ledger_fill.settle(app.url)
     app.pause(everything=True, reason="benchmark")

@@ -33,7 +33,8 @@ USERS: Final = {"admin": None, "tenant": frozenset({SUBJECT})}
 """The tenants to which each user is restricted."""
 CHANGING_COMMANDS: Final = {command for name, command in COMMAND_OF.items() if OPERATIONS[name].changes}
 OTHER_ARGUMENTS: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
-    **dict.fromkeys(("check", "config", "config version", "status metrics"), (Kind.READ, ())),
+    **dict.fromkeys(("check", "config", "config version"), (Kind.READ, ())),
+    "status metrics": (Kind.BULK_READ, ()),  # counts the overdue rows of every swept table
     "policy tune": (Kind.BULK_READ, (f"--tenant={SUBJECT}",)),
     "token portal-link": (Kind.CHANGE, ("/portal", "--tenant=tenant-00001")),
     "enqueue": (
