@@ -328,11 +328,7 @@ CREATE TABLE delivery_state (
   limited boolean,
   is_sensitive smallint,
   CONSTRAINT delivery_state_pkey PRIMARY KEY (seq),
-  CONSTRAINT delivery_state_sound CHECK (attempt >= 0 AND attempt <= max_attempts AND max_attempts >= 1 AND max_attempts <= 1000 AND (disposition <> 0 OR attempt < max_attempts) AND
-CASE
-    WHEN disposition = 1 THEN attempt >= 1 AND leased_by IS NOT NULL AND leased_until IS NOT NULL AND started_at IS NOT NULL
-    ELSE leased_by IS NULL AND leased_until IS NULL AND started_at IS NULL
-END AND disposition >= 0 AND disposition <= 5 AND fence >= 0 AND generation >= 0 AND lane >= 0 AND lane <= 2 AND priority >= 0 AND priority <= 3 AND (ambiguous = ANY (ARRAY[0, 1])) AND (cancel_requested = ANY (ARRAY[0, 1])))
+  CONSTRAINT delivery_state_sound CHECK (is_sound_state(disposition, attempt, max_attempts, leased_by, leased_until, started_at, fence, generation, lane, priority, ambiguous, cancel_requested)) NOT VALID
 ) WITH (fillfactor=60, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=1000, autovacuum_analyze_scale_factor=0.05, autovacuum_vacuum_cost_delay=1);
 
 CREATE INDEX delivery_state_aside ON delivery_state USING btree (route, share, flow)
@@ -391,7 +387,7 @@ CREATE TRIGGER delivery_state_erasure AFTER UPDATE OF disposition ON delivery_st
   FOR EACH ROW WHEN (new.is_sensitive = 1 AND (new.disposition = ANY (ARRAY[2, 3, 5]))) EXECUTE FUNCTION erase_sensitive();
 
 CREATE TRIGGER delivery_state_legal AFTER UPDATE ON delivery_state
-  FOR EACH ROW WHEN (old.disposition > 1 AND NOT (old.disposition = 4 AND new.disposition = 0) OR new.seq <> old.seq OR new.route <> old.route OR new.flow <> old.flow OR new.priority <> old.priority OR new.share <> old.share OR old.disposition = 0 AND (new.disposition = ANY (ARRAY[2, 3])) AND old.fence = 0 AND NOT (new.disposition = 3 AND NOT new.last_category IS DISTINCT FROM 'expired'::text) OR new.fence <> (old.fence + (old.disposition = 0 AND new.disposition = 1)::integer) OR new.generation <> (old.generation + (old.disposition = 4)::integer) OR old.disposition <> 4 AND new.attempt <> (old.attempt + (old.disposition = 0 AND new.disposition = 1)::integer) AND NOT (old.disposition = 1 AND (new.disposition = ANY (ARRAY[0, 4, 5])) AND new.attempt = (old.attempt - 1)) OR old.disposition = 4 AND new.attempt <> 0 OR old.disposition <> 4 AND new.max_attempts <> old.max_attempts OR old.disposition <> 4 AND new.deadline_at <> old.deadline_at AND NOT (old.disposition = 0 AND new.disposition = 0 AND (new.deadline_at > old.deadline_at OR old.blocked_at IS NOT NULL)) OR old.disposition = 1 AND new.disposition = 1 AND new.leased_by <> old.leased_by OR old.disposition = 0 AND new.disposition = 1 AND (old.hold <> 0 OR new.hold <> 0 OR new.started_at < old.available_at OR new.started_at >= old.deadline_at)) EXECUTE FUNCTION refuse('illegal change of a delivery');
+  FOR EACH ROW WHEN (new.seq <> old.seq OR new.route <> old.route OR new.flow <> old.flow OR new.share <> old.share OR new.priority <> old.priority OR is_legal_change(old.disposition, new.disposition, old.generation, new.generation, old.attempt, new.attempt, old.max_attempts, new.max_attempts, old.fence, new.fence, old.deadline_at, new.deadline_at, old.leased_by, new.leased_by, old.hold, new.hold, old.available_at, old.blocked_at, new.started_at, new.last_category) IS NOT TRUE) EXECUTE FUNCTION refuse('illegal change of a delivery');
 
 CREATE TRIGGER delivery_state_no_delete BEFORE DELETE ON delivery_state
   FOR EACH ROW WHEN (current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text) EXECUTE FUNCTION refuse('a delivery is always in exactly one disposition');
@@ -439,6 +435,8 @@ CREATE TABLE destination (
   CONSTRAINT destination_pkey PRIMARY KEY (destination_id),
   CONSTRAINT destination_tenant_name_key UNIQUE (tenant, name)
 );
+
+CREATE INDEX destination_by_name ON destination USING btree (name, tenant);
 
 CREATE INDEX destination_staff_disabled ON destination USING btree (tenant)
   WHERE enabled = 0 AND strpos(name, '~'::text) = 0 AND strpos(settings, '"stored:secret-'::text) = 0;

@@ -439,6 +439,8 @@ CREATE TABLE destination (
   UNIQUE (tenant, name)
 ) STRICT;
 
+CREATE INDEX destination_by_name ON destination (name, tenant);
+
 CREATE INDEX destination_staff_disabled ON destination (tenant)
   WHERE enabled = 0 AND instr(name, '~') = 0 AND instr(settings, '"stored:secret-') = 0;
 
