@@ -108,10 +108,13 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
 
 
 @pytest.mark.slow
-def test_cleanup_policy_does_not_make_an_unrelated_command_import_the_sweep_services(folder: Path) -> None:
+@pytest.mark.parametrize("command", ["status", "token list"])
+def test_cleanup_policy_does_not_make_an_unrelated_command_import_the_sweep_services(
+    folder: Path, command: str
+) -> None:
     ok("init")
     write(folder, [("cleanup.toml", POLICY)])
-    modules = imported_modules(folder, "worker", "list", "--config", "cleanup.toml")
+    modules = imported_modules(folder, *command.split(), "--config", "cleanup.toml")
     assert modules & {"sqlalchemy", "redrive.sweeps.service"} == set()
 
 

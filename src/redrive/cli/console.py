@@ -41,6 +41,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
     from redrive.console.server import AsgiServer, under_prefix
 
     app, settings = session.app(), session.settings
+    AppInternals(app).register_policies()  # before requests arrive, so that no page waits for the imports
     origin, prefix = _split_url(settings.public_url)
     site = beside(Api(app, origin=origin), Console(app, origin=origin))
     # A proxy expects a fixed port, so do not fall back to a free one.

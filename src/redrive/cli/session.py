@@ -110,11 +110,11 @@ class CliSession:
         application contradicts the settings, or if the ledger URL points to an API server.
         """
         app = self._open_app(handlers=handlers)
-        AppInternals(app).register_policies()
+        if handlers:  # the imports of the cleanup handlers double the start-up time
+            AppInternals(app).register_policies()
         return app
 
     def _open_app(self, *, handlers: bool) -> Redrive:
-        """Return the application without registering its cleanup policies, whose imports double the start-up time."""
         if self._app is not None:
             return self._app
         settings = self.settings
@@ -180,9 +180,7 @@ class CliSession:
 
     def backend(self, *, handlers: bool = False) -> Redrive | RemoteApp:
         """Return the application or the API client, confined to the selected tenant."""
-        backend: Redrive | RemoteApp = self.api_client or (
-            self.app(handlers=True) if handlers else self._open_app(handlers=False)
-        )
+        backend: Redrive | RemoteApp = self.api_client or self.app(handlers=handlers)
         return backend if self.selected_tenant is None else bind(backend, self.actor)
 
     @property

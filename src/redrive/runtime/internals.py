@@ -24,6 +24,7 @@ lazy from redrive.operations.erasure.engine import TenantEraser
 lazy from redrive.operations.limits.service import Limits
 lazy from redrive.operations.replays.releases import Releases
 lazy from redrive.sweeps.archives.known_policies import KnownPolicies
+lazy from redrive.sweeps.policies.policy import RetentionPolicy
 lazy from redrive.sweeps.runs.late_jobs import LateJobs
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
@@ -71,6 +72,7 @@ class AppInternals:
     run_senders: Mapping[tuple[str, str], object] = _read_from("_run_senders")
     pool_aliases: Mapping[str, str] = _read_from("_pool_aliases")
     implicit_pools: tuple[str, ...] = _read_from("_implicit_pools")
+    declared_policies: Mapping[str, RetentionPolicy] = _read_from("_declared_policies")
     declared_rates: Mapping[Gate, object] = _read_from("_declared_rates")
     confirms: Mapping[str, Confirm] = _read_from("_confirms")
     task_defaults: Mapping[str, Any] = _read_from("_task_defaults")

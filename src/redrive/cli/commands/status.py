@@ -16,7 +16,6 @@ from redrive.cli.health_output import blocker_rows, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.pending_replays import all_replays
 from redrive.cli.session import CliSession
-from redrive.domain.handlers import CLEANUP
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport
@@ -189,9 +188,9 @@ def _retention_rows(session: CliSession, view: StatusView, status: RetentionResp
 
 def _sweep_history_rows(session: CliSession) -> list[tuple[str, Any]]:
     """Return a row that names the cleanup policies whose reports and receipts are kept forever."""
-    if session.api_client is not None or CLEANUP not in AppInternals(session.app()).job_handlers:
+    if session.api_client is not None:
         return []
-    policies = session.app().cleanup_policies.known.configured.values()
+    policies = AppInternals(session.app()).declared_policies.values()
     names = sorted(policy.name for policy in policies if policy.enabled and policy.history_us is None)
     if len(names) > _LISTED_POLICIES:
         names[_LISTED_POLICIES:] = [f"and {len(names) - _LISTED_POLICIES:,} more"]
