@@ -325,6 +325,7 @@ def test_surge_of_exceptions_has_a_message_and_a_command_that_recovers_it(app, c
     (planned,) = app.plans.list()
     app.releases.end(planned.id, reason="the console does the same")
 
+    monkeypatch.setattr("redrive.console.current_alerts._SURGE_WAIT_S", DEADLINE_S)
     browser = console(app, Role.ADMIN)
     assert incidents_on(browser.get("/").text)[0] == surge["blockers"][0]["id"]
     page = browser.get(surge["url"]).text

@@ -1,12 +1,14 @@
 """The overview, the pauses and the schedules show the current state, whichever notices were sent."""
 
 import re
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from tests.support.console_forms import visible
 from tests.support.console_rig import INVALID, SECOND, ConsoleRig, console_rig
+from tests.support.waiting import until
 
 from redrive.domain.actor import Role
 from redrive.operations.replays.preview import Selection
@@ -65,6 +67,26 @@ def test_surge_is_shown_without_a_notice_and_ends_when_its_dead_letters_are_clos
     assert "instead of the usual" in alerts_on(ops.get("/").text)[0]
     rig.app.cancel(tenant="default", dead=True, reason="obsolete")
     assert alerts_on(ops.get("/").text) == []
+
+
+def test_overview_says_that_surges_are_unchecked_until_a_slow_search_ends(
+    rig: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    may_finish = threading.Event()
+
+    def find_surges_slowly(*arguments: object) -> dict[str, object]:
+        may_finish.wait(60)
+        return {}
+
+    monkeypatch.setattr("redrive.console.current_alerts.find_surges", find_surges_slowly)
+    rig.publish(5, "default")
+    rig.work(INVALID)
+    ops = rig.browser()
+    page = ops.get("/").text
+    may_finish.set()
+    assert "Surges have not been checked" in page
+    assert len(alerts_on(page)) == 1
+    until(lambda: "Surges have not been checked" not in ops.get("/").text)
 
 
 def test_overview_is_not_normal_beside_a_pause(rig: ConsoleRig) -> None:

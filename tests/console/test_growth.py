@@ -76,6 +76,7 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
     monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
     monkeypatch.setattr("redrive.ledger.queries.text_search._TIME_LIMIT_S", 0)
     monkeypatch.setattr("redrive.console.key_search._WAIT_S", 60)  # always count the background lookup
+    monkeypatch.setattr("redrive.console.current_alerts._SURGE_WAIT_S", 60)
     monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # always count filter suggestions
     ledger_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:

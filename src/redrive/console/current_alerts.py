@@ -19,31 +19,45 @@ from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.console")
 _SURGE_QUERY: Final = "surges"
-_SURGE_REUSE_S: Final = 20
-"""A search for surges reads days of failures, so all users share its result for this long."""
-_SURGE_WAIT_S: Final = 0.5
+_SURGE_REUSE_S: Final = 60
+"""A search for surges reads days of failures, so all users share its result for as long as workers do."""
+_SURGE_WAIT_S: Final = 0.05
+"""Enough for a small ledger. The overview shows the result of a longer search when it updates itself."""
+_LINK_WAIT_S: Final = 0.5
+"""The page that an alert links to may not update itself."""
+
+
+class AlertList(NamedTuple):
+    """The surges, followed by the incidents."""
+
+    alerts: list[WorkBlocker]
+    may_lack_surges: bool = False
+    """Whether no recent search for surges has succeeded."""
 
 
 class _SurgeSearch(NamedTuple):
     started_at: int
-    previous: list[Surge]
+    previous: list[Surge] | None
     """The surges to show until this search finishes."""
 
 
 def list_alerts(
-    ledger: Ledger, queries: BackgroundQueries, report: HealthReport, tenant: str | None
-) -> list[WorkBlocker]:
-    """Return the surges, followed by the incidents of ``report``, which surveyed ``tenant`` or all work."""
+    ledger: Ledger, queries: BackgroundQueries, report: HealthReport, tenant: str | None, *, is_linked: bool = False
+) -> AlertList:
+    """Return the surges and the incidents of ``report``, which surveyed ``tenant`` or all work."""
     if not report.blockers:
-        return []
+        return AlertList([])
     conditions = ledger.read_sync(lambda tx: find_incidents(tx, report))
     incident_ids = {blocker.id for blockers in conditions.values() for blocker in blockers}
     incidents = [blocker for blocker in report.blockers if blocker.id in incident_ids]
     incidents.sort(key=is_tenant_destination)  # the team's own work comes first
     failures = [blocker for blocker in report.blockers if blocker.code.is_failure]
-    surges = _recent_surges(ledger, queries, report.now_at) if failures else []
+    wait_s = _LINK_WAIT_S if is_linked else _SURGE_WAIT_S
+    surges = _recent_surges(ledger, queries, report.now_at, wait_s) if failures else []
+    if surges is None:
+        return AlertList(incidents, may_lack_surges=True)
     current = [surge for surge in surges if tenant in (None, surge.tenant) and _continues(surge, failures)]
-    return [*current, *incidents]
+    return AlertList([*current, *incidents])
 
 
 def without_duplicates(alerts: list[WorkBlocker], failures: FailureReport) -> list[WorkBlocker]:
@@ -60,7 +74,8 @@ def without_duplicates(alerts: list[WorkBlocker], failures: FailureReport) -> li
 def find_alert(ledger: Ledger, queries: BackgroundQueries, incident_id: str, tenant: str | None) -> WorkBlocker | None:
     """Return the current incident or surge with this ID, as it affects ``tenant`` if it does."""
     report = ledger.read_sync(lambda tx: _survey(tx, ledger, tenant))
-    alert = next((one for one in list_alerts(ledger, queries, report, tenant) if one.id == incident_id), None)
+    alerts = list_alerts(ledger, queries, report, tenant, is_linked=True).alerts
+    alert = next((one for one in alerts if one.id == incident_id), None)
     return find_alert(ledger, queries, incident_id, None) if alert is None and tenant is not None else alert
 
 
@@ -83,23 +98,23 @@ def _continues(surge: Surge, failures: list[WorkBlocker]) -> bool:
     return any(failure.scope != "handler" or failure.name == surge.name for failure in failures)
 
 
-def _recent_surges(ledger: Ledger, queries: BackgroundQueries, now: int) -> list[Surge]:
-    """Return the result of a recent search. A slow search continues in the background, for the page's next update."""
+def _recent_surges(ledger: Ledger, queries: BackgroundQueries, now: int, wait_s: float) -> list[Surge] | None:
+    """Return the result of a recent search, if any. A slow search continues in the background."""
 
     def read(tx: Tx) -> list[Surge]:
         report = _survey(tx, ledger)
         return [surge for surges in find_surges(tx, report, report.now_at).values() for surge in surges]
 
-    def search() -> list[Surge]:
+    def search() -> list[Surge] | None:
         try:
             return ledger.read_sync(read)
         except Exception:  # the page still shows the failures themselves
             _log.exception("the search for surges failed")
-            return []
+            return None
 
     latest = queries.find(_SURGE_QUERY)
     if latest is None or (latest.done and now - latest.about.started_at >= _SURGE_REUSE_S * SECOND):
-        previous = latest.result() if latest is not None and latest.age_s < 2 * _SURGE_REUSE_S else []
+        previous = latest.result() if latest is not None and latest.age_s < 2 * _SURGE_REUSE_S else None
         latest = queries.begin([_SURGE_QUERY], search, about=_SurgeSearch(now, previous))
-    surges: list[Surge] = latest.result() if latest.wait(_SURGE_WAIT_S) else latest.about.previous
+    surges: list[Surge] | None = latest.result() if latest.wait(wait_s) else latest.about.previous
     return surges

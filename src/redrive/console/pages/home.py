@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console.blocker_table import build_rows, without_failure_rows
-from redrive.console.current_alerts import is_tenant_destination, list_alerts, without_duplicates
+from redrive.console.current_alerts import AlertList, is_tenant_destination, list_alerts, without_duplicates
 from redrive.console.failure_table import build_table, subject_name
 from redrive.console.filters import WINDOWS
 from redrive.console.formatting import (
@@ -74,15 +74,16 @@ def show(visit: UserContext) -> Response:
     failures_first = _has_failing_jobs(summary) and any(map(is_tenant_destination, others))
     pause = _pause_of(summary, leading)
     throughput = overall_throughput(visit, window_us)
-    # An alert can name any tenant.
-    sees_alerts = visit.actor.is_unrestricted
-    alerts = list_alerts(visit.app.ledger, visit.background_queries, health, visit.tenant) if sees_alerts else []
+    current = AlertList([])
+    if visit.actor.is_unrestricted:  # an alert can name any tenant
+        current = list_alerts(visit.app.ledger, visit.background_queries, health, visit.tenant)
     return visit.page(
         "home.html",
         "home",
         "Overview",
         told={str(pause.number)} if pause else set(),  # the headline covers this pause, so it gets no banner
-        alerts=without_duplicates(alerts, report),
+        alerts=without_duplicates(current.alerts, report),
+        may_lack_surges=current.may_lack_surges,
         found=summary,
         leading=None if leading is None else build_rows(visit, [leading], summary.now_at)[0],
         blockers=build_rows(visit, others[:_MAX_BLOCKERS], summary.now_at),

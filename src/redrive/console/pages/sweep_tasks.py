@@ -11,8 +11,10 @@ from redrive.console.background_queries import RESULT_TTL_S, BackgroundQuery
 from redrive.console.request_context import UserContext
 from redrive.errors import Conflict, InvalidInput, RedriveError
 
-_BRIEF_WAIT_S: Final = 1.0
+_BRIEF_WAIT_S: Final = 0.75
 """Seconds for which a request waits for a new task, before the page reports that the task is still running."""
+_SLOW_COUNT_S: Final = 0.5
+"""A count that takes longer is not repeated for every request."""
 _FAILURE_TTL_S: Final = 30.0
 """Seconds for which a page shows the error of a slow count, before it counts again."""
 _RESUBMIT_S: Final = 60.0
@@ -66,7 +68,7 @@ def _measure[T](visit: UserContext, count: Callable[[], T]) -> Measurement[T]:
         result = count()
     except RedriveError as exc:
         result = exc
-    return Measurement(result, visit.now, is_slow=time.monotonic() - started_s > _BRIEF_WAIT_S / 2)
+    return Measurement(result, visit.now, is_slow=time.monotonic() - started_s > _SLOW_COUNT_S)
 
 
 def displayed_count(visit: UserContext) -> int:
