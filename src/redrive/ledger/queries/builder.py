@@ -63,6 +63,8 @@ _SMALL_SCOPE: Final = 5_000
 """Number of deliveries up to which it is cheap to scan all of a destination's or tenant's, whatever others queued."""
 _MEDIUM_SCOPE: Final = 100_000
 """Number of index entries up to which the sizes of a lock, sequence, destination and tenant are compared."""
+_EVENTS_PER_LOOKUP: Final = 25
+"""Number of events that a scan reads in the time that it takes to look up one delivery's event."""
 LEASE_US: Final = 3_600_000_000
 """Maximum duration of a lease."""
 Start = Literal["seq", "tenant", "destination", "event", "replay", "dead", "leased", "live", "lock", "sequence"]
@@ -109,15 +111,31 @@ def delivery_statement(
 
 
 def _avoid_full_scan(tx: Tx, plan: _SearchPlan) -> _SearchPlan:
-    """Start a search of all deliveries for an event ID from the events.
+    """Start a search for an event ID from the events, instead of from all deliveries or from a large backlog.
 
     An event ID without a tenant has no index, but one pass over the events costs far less than lookups per delivery.
     """
     filters = plan.filters
-    if plan.start != "seq" or filters.event_key is None or filters.key is not None or plan.low is not None:
+    if filters.event_key is None or filters.key is not None or not _costs_more_than_events(tx, plan):
         return plan
     events: Select = sa.select(event.c.event_seq).where(*event_id_clauses(filters)).correlate(None)
     return replace(plan, start="event", deliveries=[*plan.deliveries, _is_among(tx, delivery.c.event_seq, events)])
+
+
+def _costs_more_than_events(tx: Tx, plan: _SearchPlan) -> bool:
+    """Return whether a plan's lookups cost more than one pass over the events."""
+    if plan.start not in ("live", "dead"):
+        return plan.start == "seq" and plan.low is None
+    lookups = _key_span(tx, event.c.event_seq) // _EVENTS_PER_LOOKUP
+    if plan.start == "dead":
+        return _key_span(tx, dead_letter.c.dead_letter) > lookups
+    return bool(tx.rows(sql("count_live"), (lookups + 1,))[0][0] > lookups)
+
+
+def _key_span(tx: Tx, key: sa.Column[Any]) -> int:
+    """Return an upper bound on a table's number of rows, from both ends of its primary key."""
+    first, last = (sa.select(end(key)).scalar_subquery() for end in (sa.func.min, sa.func.max))
+    return tx.rows(*compile_statement(tx, sa.select(last - first + _ONE)))[0][0] or 0
 
 
 def _start_at_replay(tx: Tx, plan: _SearchPlan, replay: ReplayView) -> _SearchPlan:
@@ -224,6 +242,7 @@ def oldest_seqs(
         return []
     if planned_in is not None and plan.start == "replay":
         plan = _start_at_replay(tx, plan, planned_in)
+    plan = _avoid_full_scan(tx, plan)
     search = _statement(tx, replace(plan, low=max(after + 1, plan.low or 0), direction=sa.asc), limit)
     return [
         seq
