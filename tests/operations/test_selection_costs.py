@@ -1,5 +1,7 @@
 """An operation reads what it selects, with a number of statements that does not depend on the selection's size."""
 
+from functools import partial
+
 import pytest
 from benchmarks.support import ledger_fill
 from tests.support.page_reads import measure
@@ -58,6 +60,18 @@ def test_selections_by_replay_event_id_or_tenant_do_not_look_up_other_deliveries
     assert [view.id for view in reads["search by event ID"]().items] == [webhook]
 
 
+def test_actions_by_event_id_do_not_look_up_the_backlog(app):
+    for tenant in ("acme", "globex"):
+        app.destinations.add("crm", SETTINGS, tenant=tenant)
+        app.publish("order.paid", {}, event_id="order-1", tenant=tenant)
+    ledger_fill.fill(app.url, OTHERS, "failed", dead=True)
+    ledger_fill.fill(app.url, OTHERS, "waiting")
+    ledger_fill.settle(app.url)
+    for preview in (app.preview_cancellation, app.preview_retry, app.preview_recovery):
+        assert measure("blocks_fetched", partial(preview, event_id="order-1")) < OTHERS / 2, preview.__name__
+    assert app.preview_cancellation(event_id="order-1").count == 2
+
+
 def test_export_reads_a_page_of_payloads_at_once(app, monkeypatch):
     ledger_fill.fill(app.url, EVENTS, "bill", dead=True)
     exported = []
@@ -65,12 +79,15 @@ def test_export_reads_a_page_of_payloads_at_once(app, monkeypatch):
     assert len(exported) == EVENTS
 
 
-def test_backfill_reads_a_page_of_receipts_at_once(app, monkeypatch):
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_backfill_reads_a_page_of_receipts_at_once(app, monkeypatch, cancelled):
     app.destinations.add("old", SETTINGS)
     for number in range(EVENTS):
         app.publish("order.paid", {}, event_id=number)
+    if cancelled:  # the attempts then decide whether the receiver has an event
+        app.cancel(destination="old", reason="moved")
     app.destinations.add("new", SETTINGS)
     previews = []
     count = count_statements(lambda: previews.append(app.preview_resend(destination="new", backfill=True)), monkeypatch)
     assert count < EVENTS / 2
-    assert list(previews[0].left_out.values()) == [EVENTS]
+    assert (previews[0].selected, sum(previews[0].left_out.values())) == ((EVENTS, 0) if cancelled else (0, EVENTS))

@@ -6,7 +6,7 @@ ID, so the receiver cannot deduplicate across destinations.
 
 import json
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -21,7 +21,12 @@ from redrive.ledger.tx import Tx
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _PENDING: Final = (Disposition.WAITING, Disposition.LEASED)
-_SUCCESSFUL: Final = (Disposition.DELIVERED, Disposition.NO_OP)
+_EVIDENT_EFFECTS: Final[Mapping[int, EffectVerdict]] = {
+    Disposition.DELIVERED: EffectVerdict.APPLIED,
+    Disposition.NO_OP: EffectVerdict.APPLIED,
+    Disposition.LEASED: EffectVerdict.IN_DOUBT,
+}
+"""The states that show a delivery's effect. In any other state, its attempts decide."""
 _STRENGTHS: Final = (EffectVerdict.NONE, EffectVerdict.IN_DOUBT, EffectVerdict.APPLIED)
 
 
@@ -47,14 +52,13 @@ class _Sibling(NamedTuple):
     earlier_urls: list[tuple[int, bool]]
     """When each earlier URL was replaced and whether it was on the receiver's server, oldest first."""
 
-    def verdict(self, tx: Tx, seq: int, disposition: int, attempted_at: int | None) -> EffectVerdict:
+    def verdict(self, effect: EffectVerdict, disposition: int, attempted_at: int | None) -> EffectVerdict:
         """Return whether a delivery to this destination reached, or will reach, the URL of the one being checked.
 
         A delivery attempted before this destination's URL changed is judged by the URL that it had then.
         """
         if disposition in _PENDING and self.has_same_url and not self.row.removed:
             return EffectVerdict.APPLIED
-        effect = _effect(tx, seq, disposition)
         for replaced_at, had_same_server in self.earlier_urls:
             if attempted_at is not None and attempted_at < replaced_at:
                 # The audit log omits the path and query of earlier URLs, because they may contain a token.
@@ -66,13 +70,12 @@ class _Sibling(NamedTuple):
         return effect if self.has_same_url else EffectVerdict.NONE
 
 
-def _effect(tx: Tx, seq: int, disposition: int) -> EffectVerdict:
-    """Return whether a delivery in the state ``disposition`` took effect at its receiver: yes, no or unknown."""
-    if disposition in _SUCCESSFUL:
-        return EffectVerdict.APPLIED
-    if disposition == Disposition.LEASED:
-        return EffectVerdict.IN_DOUBT
-    return ambiguity.assess_effects(tx, [seq])[seq].verdict
+def _effects(tx: Tx, dispositions: Mapping[int, int]) -> dict[int, EffectVerdict]:
+    """Return whether each delivery, given by seq with its state, took effect at its receiver: yes, no or unknown."""
+    effects = {seq: _EVIDENT_EFFECTS[state] for seq, state in dispositions.items() if state in _EVIDENT_EFFECTS}
+    if others := [seq for seq in dispositions if seq not in effects]:
+        effects |= {seq: assessment.verdict for seq, assessment in ambiguity.assess_effects(tx, others).items()}
+    return effects
 
 
 class Receipts:
@@ -107,7 +110,10 @@ class Receipts:
         for sibling in self._siblings:
             tenant, destination_id = sibling.row.tenant, sibling.row.destination_id
             ids = b"".join(raw_id + webhook_delivery_id(tenant, raw_id, destination_id) for raw_id in event_by_id)
-            for raw_id, *delivery in self._tx.rows(sql("resend_receipts"), (ids, destination_id)):
+            rows = self._tx.rows(sql("resend_receipts"), (ids, destination_id))
+            effects = _effects(self._tx, {seq: disposition for _, seq, disposition, _ in rows})
+            for raw_id, seq, disposition, attempted_at in rows:
+                verdict = sibling.verdict(effects[seq], disposition, attempted_at)
                 event = event_by_id[bytes(raw_id)]
-                verdicts[event] = max(verdicts[event], sibling.verdict(self._tx, *delivery), key=_STRENGTHS.index)
+                verdicts[event] = max(verdicts[event], verdict, key=_STRENGTHS.index)
         return verdicts
