@@ -8,7 +8,7 @@ from dataclasses import fields
 from typing import Final
 
 from redrive.access import lookup
-from redrive.access.audit_descriptions import REFUSED, AuditChange
+from redrive.access.audit_descriptions import REFUSED, AuditChange, target_destinations
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.identity import is_id
@@ -69,7 +69,7 @@ class Audit:
             if has_limited_scope(actor):
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
-            labels = scope_names.destination_labels(tx, tenants_of(actor))
+            labels = scope_names.find_labels(tx, tenants_of(actor), target_destinations(page.items))
             entries = page.items
             if not is_unrestricted_actor(actor):
                 entries = [readable_entry(tx, entry) for entry in entries]

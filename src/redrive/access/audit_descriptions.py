@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
@@ -129,11 +129,19 @@ def read(text: str | None) -> Any:
         return text
 
 
+def target_destinations(entries: Iterable[AuditEntry]) -> set[str]:
+    """Return the destinations whose display names :meth:`AuditChange.of` needs for some entries."""
+    return {name for entry in entries if (name := _target_destination(entry)) is not None}
+
+
+def _target_destination(entry: AuditEntry) -> str | None:
+    return entry.target.removeprefix("destination ") if entry.target.startswith(("dst_", "destination ")) else None
+
+
 def _summary(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -> str:
     noun, _, verb = entry.action.rpartition(".")
     target = entry.target
-    if target.startswith(("dst_", "destination ")):
-        name = target.removeprefix("destination ")
+    if (name := _target_destination(entry)) is not None:
         target = f"destination {names.get(name, name)}"
     if entry.action == "destination.change" and isinstance(after, dict) and _changed_keys(before, after) == ["secrets"]:
         return f"rotated the secret of {target}"

@@ -70,7 +70,7 @@ class RouteDeclaration:
         sends_id: Whether the wrapper contains only the result's ID, with which the client then calls ``show``.
         page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
         page_reader: For a long list with a ``page_key``, the service's method that reads only one page. It takes
-            ``after`` and ``limit`` before the operation's arguments.
+            ``after`` and ``limit`` before the operation's arguments, and decides the order.
         cursor: For a method that takes ``after`` and returns a list or an iterator, the function that returns an item's
             value for ``after``.
         page_size: Default ``limit`` of a route that splits a whole list or an iterator into pages.

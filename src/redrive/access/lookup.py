@@ -4,7 +4,7 @@ An object outside the scope raises the same :class:`NotFound` as one that does n
 outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import batched
 from typing import Final
 
@@ -25,6 +25,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.selectors import without_none
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import scope_names
+from redrive.ledger.limits.stored_scopes import names_json
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -176,6 +177,17 @@ def visible_destinations(tx: Tx, actor: str, tenant: str | None = None) -> list[
     return _filter_subscribers(tx, actor, [row for name in names for row in destinations.list_destinations(tx, name)])
 
 
+def destinations_after(
+    tx: Tx, actor: str, tenant: str | None, after: tuple[str, str], page_size: int
+) -> Iterator[DestinationRow]:
+    """Yield the rows of :func:`visible_destinations` that follow a tenant and name, reading pages on demand."""
+    tenant_scope = resolve_tenants(actor, tenant)
+    names: Sequence[str | None] = [None] if tenant_scope is None else sorted(tenant_scope)
+    for name in names:
+        for page in destinations.read_pages(tx, name, after, page_size):
+            yield from _filter_subscribers(tx, actor, page)
+
+
 def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow | None:
     """Return the destination in scope with this ID, or else with this name. Return None if there is none.
 
@@ -274,7 +286,7 @@ def _filter_subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[
         return rows
     allowed_filters = [EventFilter.parse(text) for text in patterns]
     overlaps: dict[str, bool] = {}
-    for destination_id, text in tx.rows(sql("subscriptions")):
+    for destination_id, text in tx.rows(sql("subscriptions"), (names_json(row.destination_id for row in rows),)):
         overlaps[destination_id] = overlaps.get(destination_id) or any(
             map(EventFilter.parse(text).overlaps, allowed_filters)
         )

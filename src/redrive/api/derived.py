@@ -127,7 +127,10 @@ def _to_page(result: Any, method: Callable[..., Any], sent: Mapping[str, Any]) -
     """Return the requested page of a method's result, or None if the route has no pages."""
     route = rest_request(method).route
     if route.page_key is not None:
-        return paginate(result, sent.get("after"), sent.get("limit", route.page_size), route.page_key)
+        limit = sent.get("limit", route.page_size)
+        if route.page_reader is None:
+            return paginate(result, sent.get("after"), limit, route.page_key)
+        return PageResponse(result[:limit], route.page_key(result[limit - 1]) if len(result) > limit else None)
     if route.cursor is not None:
         limit_field = request_fields(method).get("limit")
         limit = sent.get("limit", route.page_size if limit_field is None else limit_field.default)

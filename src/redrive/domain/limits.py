@@ -44,7 +44,7 @@ CHUNK_S: Final = 0.05
 EACH: Final = "*"
 """The name of a template."""
 _EVERY_HANDLER: Final[Any] = ...
-_PAIR_SEPARATOR: Final = "\x1f"
+PAIR_SEPARATOR: Final = "\x1f"
 """Joins a handler's name to a tenant's. Neither can contain a control character."""
 _UNCOVERED_TENANTS: Final = (DEFAULT_TENANT, ALERT_TENANT, EACH)
 """The tenants that inherit nothing. A template is already the limit of a tenant that has the same name."""
@@ -113,18 +113,18 @@ class Gate(NamedTuple):
             return Gate(GateKind.TENANT, tenant)
         if not handler:
             refuse_missing({"handler": handler})
-        return Gate(GateKind.TENANT, f"{handler}{_PAIR_SEPARATOR}{tenant}")
+        return Gate(GateKind.TENANT, f"{handler}{PAIR_SEPARATOR}{tenant}")
 
     @property
     def handler(self) -> str | None:
         """The handler to which a tenant's scope is narrowed, if any."""
         is_tenant = self.kind is GateKind.TENANT and isinstance(self.name, str)  # operations reject other names
-        return self.name.rpartition(_PAIR_SEPARATOR)[0] or None if is_tenant else None
+        return self.name.rpartition(PAIR_SEPARATOR)[0] or None if is_tenant else None
 
     @property
     def subject(self) -> str:
         """The name without :attr:`handler`."""
-        return self.name if self.handler is None else self.name.rpartition(_PAIR_SEPARATOR)[2]
+        return self.name if self.handler is None else self.name.rpartition(PAIR_SEPARATOR)[2]
 
     @property
     def is_template(self) -> bool:

@@ -5,8 +5,9 @@ from __future__ import annotations  # otherwise a method named list hides the bu
 import builtins
 import json
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 from redrive.access import declaration, lookup
@@ -84,8 +85,14 @@ def _unmasked(settings: DestinationSettings, row: DestinationRow) -> Destination
     return replace(settings, url=row.url)
 
 
-def _page_key(destination: Destination | DestinationRow) -> str:
+def _page_key(destination: Destination) -> str:
     return f"{destination.tenant} {destination.name} {destination.destination_id}"
+
+
+def _parse_page_key(key: str) -> tuple[str, str]:
+    """Return the tenant and name in a :func:`_page_key`. Only the tenant can contain spaces."""
+    tenant, _, name = key.rpartition(" ")[0].rpartition(" ")
+    return tenant, name
 
 
 def _toggle_route(action: str, *, enabled: bool) -> declaration.RouteDeclaration:
@@ -335,18 +342,23 @@ class Destinations:
             removed: List the removed destinations instead.
             actor: User whose permissions apply.
         """
-        return self._list_page(None, None, tenant=tenant, removed=removed, actor=actor)
+        return self._read_list(lambda tx: lookup.visible_destinations(tx, actor, tenant), None, removed, actor)
 
     def _list_page(
-        self, after: str | None, limit: int | None, *, tenant: str | None = None, removed: bool = False, actor: str
+        self, after: str | None, limit: int, *, tenant: str | None = None, removed: bool = False, actor: str
     ) -> builtins.list[Destination]:
-        """Return up to ``limit`` destinations that follow the API's cursor ``after``, or all without a limit."""
+        """Return up to ``limit`` destinations that follow the API's cursor ``after``."""
+        position = _parse_page_key(after or "")
+        return self._read_list(
+            lambda tx: lookup.destinations_after(tx, actor, tenant, position, limit), limit, removed, actor
+        )
 
+    def _read_list(
+        self, read_rows: Callable[[Tx], Iterable[DestinationRow]], limit: int | None, removed: bool, actor: str
+    ) -> builtins.list[Destination]:
         def query(tx: Tx) -> list[DestinationRecord]:
-            rows = [row for row in lookup.visible_destinations(tx, actor, tenant) if row.removed == removed]
-            if limit is not None:
-                rows = sorted((row for row in rows if after is None or _page_key(row) > after), key=_page_key)[:limit]
-            destination_ids = [row.destination_id for row in rows]
+            matches = (row.destination_id for row in read_rows(tx) if row.removed == removed)
+            destination_ids = list(islice(matches, limit))
             records = read_records(tx, destination_ids)
             return [records[destination_id] for destination_id in destination_ids]
 

@@ -6,13 +6,13 @@ so that no attempt starts in violation of a change after it has returned.
 """
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final
 
 from redrive.domain import limits
 from redrive.domain.handlers import has_registered_destinations
-from redrive.domain.limits import Breaker, Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.limits import PAIR_SEPARATOR, Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.pools import handler_names, is_django_queue
 from redrive.domain.values import MAX_NAME, check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
@@ -208,6 +208,24 @@ def list_scopes(tx: Tx, now: int, kind: GateKind | None = None) -> list[LimitVie
     """
     rows = {row.gate: row for row in list_rows(tx, kind=kind)}
     return [build_view(row, now, inherited) for row, inherited in inheritance.combine(tx, list(rows), rows)]
+
+
+def scopes_after(tx: Tx, now: int, after: Gate | None, page_size: int) -> Iterator[LimitView]:
+    """Yield the scopes of :func:`list_scopes` that follow ``after``, reading pages on demand.
+
+    The scopes of tenants for one handler follow those of whole tenants.
+    """
+    prefer_index_scans(tx, sort=False)
+    groups = sorted([*((kind, False) for kind in GateKind), (GateKind.TENANT, True)])
+    first_group = 0 if after is None else groups.index((after.kind, after.handler is not None))
+    last_name = None if after is None else after.name
+    for kind, has_handler in groups[first_group:]:
+        while rows := tx.rows(
+            sql("limit_scope_page"), (int(kind), last_name, int(has_handler), page_size, PAIR_SEPARATOR)
+        ):
+            yield from find_many(tx, now, [Gate(kind, name) for (name,) in rows])
+            (last_name,) = rows[-1]
+        last_name = None
 
 
 def list_blocked(tx: Tx, now: int) -> list[LimitView]:

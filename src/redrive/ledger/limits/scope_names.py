@@ -7,16 +7,17 @@ and shared by all tenants. A webhook destination and a job destination can have 
 import json
 import shlex
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import NO_OWNER, destination_arguments
 from redrive.domain.limits import EACH, Gate, GateKind
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.limits.stored_scopes import names_json
 from redrive.ledger.statements import ALL_ROWS, sql
 from redrive.ledger.tables import destinations, policy_times
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Row, Tx
 
 
 class ScopeFormatter:
@@ -107,7 +108,19 @@ def destination_labels(
         rows = tx.rows(sql("destination_names"))
     else:
         rows = [row[:3] for tenant in {*tenants, NO_OWNER} for row in destinations.list_destinations(tx, tenant)]
-    rows = [row for row in rows if ids is None or row[0] in ids]
+    return _to_labels([row for row in rows if ids is None or row[0] in ids])
+
+
+def find_labels(tx: Tx, tenants: Collection[str] | None, names: Iterable[str]) -> dict[str, str]:
+    """Return the :func:`destination_labels` of at least ``names``, without reading every tenant's destinations."""
+    if tenants is not None:
+        return destination_labels(tx, tenants)
+    ids = [found_id for (found_id,) in tx.rows(sql("destination_namesakes"), (names_json(names),)) if found_id]
+    return _to_labels([row[:3] for row in destinations.find_many(tx, ids)])
+
+
+def _to_labels(rows: Sequence[Row]) -> dict[str, str]:
+    """Label destinations, given their IDs, tenants and names."""
     name_counts = Counter(name for _, _, name in rows)
     labels_by_name = {name: f"{name} (job destination)" for name in name_counts}
     for destination_id, tenant, name in rows:

@@ -38,6 +38,38 @@ FROM {schema}.destination
 WHERE $1::text IS NULL OR tenant = $1::text
 ORDER BY tenant COLLATE "C", name COLLATE "C"
 
+-- name: destination_page (postgres)
+-- $1 after tenant $2 after name $3 last tenant or null $4 limit
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at, {destination_code}
+FROM {schema}.destination
+WHERE (tenant COLLATE "C", name COLLATE "C") > ($1::text, $2::text)
+  AND tenant COLLATE "C" <= coalesce($3::text, (SELECT max(d.tenant COLLATE "C") FROM {schema}.destination d))
+ORDER BY tenant COLLATE "C", name COLLATE "C" LIMIT $4::bigint
+
+-- name: destination_page (sqlite)
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at, {destination_code}
+FROM destination
+WHERE (tenant, name) > (?1, ?2) AND tenant <= coalesce(?3, x'00')
+ORDER BY tenant, name LIMIT ?4
+
+-- name: destination_namesakes
+-- The IDs of the destinations with some IDs or names, and of enough others to show whether each of their names is
+-- shared. One row may be null.
+-- $1 JSON object whose keys are the IDs and names
+WITH wanted AS (
+  SELECT j.key, coalesce((SELECT d.name FROM {schema}.destination d WHERE d.destination_id = j.key), j.key) AS name
+  FROM json_each($1::text::json) j
+)
+SELECT (SELECT d.destination_id FROM {schema}.destination d WHERE d.destination_id = w.key) FROM wanted w
+UNION
+SELECT (SELECT d.destination_id FROM {schema}.destination d WHERE d.name = w.name ORDER BY d.tenant LIMIT 1)
+FROM wanted w
+UNION
+SELECT (SELECT d.destination_id FROM {schema}.destination d WHERE d.name = w.name ORDER BY d.tenant DESC LIMIT 1)
+FROM wanted w
+
 -- name: destination_names
 SELECT destination_id, tenant, name FROM {schema}.destination ORDER BY tenant COLLATE "C", name COLLATE "C"
 

@@ -59,6 +59,16 @@ WHERE ($1::smallint IS NULL OR g.kind = $1::smallint)
   AND CASE WHEN $2::text IS NULL THEN coalesce(g.origin, '') <> 'inherited' ELSE g.origin = $2::text END
 ORDER BY g.kind, g.name
 
+-- name: limit_scope_page
+-- The names of one kind's gates, except the inherited ones.
+-- $1 kind $2 after name, or null $3 1 for tenants' gates for one handler, or 0 for the others $4 limit
+-- $5 the separator of handler and tenant
+SELECT g.name FROM {schema}.gate g
+WHERE g.kind = $1::smallint AND g.name >= coalesce($2::text, '') AND ($2::text IS NULL OR g.name <> $2::text)
+  AND coalesce(g.origin, '') <> 'inherited'
+  AND CASE WHEN g.kind = 3 AND replace(g.name, $5::text, '') <> g.name THEN 1 ELSE 0 END = $3::integer
+ORDER BY g.name LIMIT $4::bigint
+
 -- name: limit_scope_list_blocked
 -- The gates that are blocked or whose circuit breaker is not closed, as StoredScope. $1 now
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,

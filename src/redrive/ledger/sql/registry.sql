@@ -10,7 +10,9 @@ UPDATE {schema}.ledger SET registry = $1::bigint
 SELECT filter FROM {schema}.subscription WHERE destination_id = $1::text ORDER BY filter COLLATE "C"
 
 -- name: subscriptions
-SELECT destination_id, filter FROM {schema}.subscription
+-- $1 JSON object whose keys are destination IDs
+SELECT s.destination_id, s.filter
+FROM json_each($1::text::json) j CROSS JOIN {schema}.subscription s WHERE s.destination_id = j.key
 
 -- name: job_filters
 -- The subscriptions of internal destinations.

@@ -6,7 +6,7 @@ rolled-back transaction cannot be mistaken for a later one.
 
 import json
 import secrets
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
@@ -165,6 +165,17 @@ def find_by_name(tx: Tx, tenant: str, name: str) -> DestinationRow | None:
 def list_destinations(tx: Tx, tenant: str | None) -> list[DestinationRow]:
     """Return the destinations of one tenant, or of all if ``tenant`` is None, ordered by tenant and name."""
     return [DestinationRow._make(row) for row in tx.rows(sql("destination_list"), (tenant,))]
+
+
+def read_pages(tx: Tx, tenant: str | None, after: tuple[str, str], size: int) -> Iterator[list[DestinationRow]]:
+    """Yield the rows of :func:`list_destinations` that follow a tenant and name, ``size`` at a time."""
+    prefer_index_scans(tx, sort=False)
+    position = max(after, (tenant or "", ""))
+    while page := [DestinationRow._make(row) for row in tx.rows(sql("destination_page"), (*position, tenant, size))]:
+        yield page
+        if len(page) < size:
+            return
+        position = page[-1].tenant, page[-1].name
 
 
 def filters_of(tx: Tx, destination_id: str) -> list[str]:

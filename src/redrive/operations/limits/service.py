@@ -7,6 +7,7 @@ import json
 import logging
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import Any, Literal, TypedDict, Unpack
 
 from redrive.access.declaration import get, operation, post
@@ -68,6 +69,19 @@ def _page_key(view: LimitView) -> str:
     return f"{view.gate.kind:d}{json.dumps([view.handler, view.name], ensure_ascii=False)}"
 
 
+def _parse_page_key(key: str) -> Gate:
+    """Return the scope that a :func:`_page_key` names."""
+    try:
+        kind = GateKind(int(key[0]))
+        if key[1] == " ":
+            return Gate(kind, key[2:])
+        handler, tenant = json.loads(key[1:])
+        return Gate.for_tenant(check_label(tenant, "after"), handler=check_label(handler, "after"))
+    except IndexError, InvalidInput, RecursionError, TypeError, ValueError:
+        hint = "pass the previous page's 'next' value"
+        raise InvalidInput("invalid cursor for this list", param="after", hint=hint) from None
+
+
 class Limits:
     """Manage limits at runtime. Available as ``app.limits``.
 
@@ -93,7 +107,9 @@ class Limits:
             if rate is not None and (limit := self._configured.get(scope, Limit())).rate is None:
                 self._configured[scope] = replace(limit, rate=rate)
 
-    @operation(Role.VIEWER, "view limits", route=get("/limits", "list_limits", page_key=_page_key))
+    @operation(
+        Role.VIEWER, "view limits", route=get("/limits", "list_limits", page_key=_page_key, page_reader="_list_page")
+    )
     def list(self, *, actor: str = "library") -> builtins.list[LimitView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed.
 
@@ -101,6 +117,16 @@ class Limits:
         """
         views = self._ledger.read_sync(lambda tx: limit_scopes.list_scopes(tx, self._ledger.estimate()))
         return sorted((view for view in views if view.in_force), key=lambda view: (view.gate.kind, view.handler or ""))
+
+    def _list_page(self, after: str | None, limit: int, *, actor: str) -> builtins.list[LimitView]:
+        """Return up to ``limit`` scopes that follow the API's cursor ``after``."""
+        position, now = _parse_page_key(after) if after else None, self._ledger.estimate()
+
+        def query(tx: Tx) -> list[LimitView]:
+            views = limit_scopes.scopes_after(tx, now, position, limit)
+            return list(islice((view for view in views if view.in_force), limit))
+
+        return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view limits", route=get("/limits/closed", "list_closed_gates"))
     def list_blocked(self, *, actor: str = "library") -> builtins.list[BlockedScope]:

@@ -5,6 +5,7 @@ import shlex
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
+from functools import cached_property
 from itertools import islice
 from typing import Any, Final, Self
 
@@ -381,7 +382,6 @@ class PreviewBuilder:
         """The destinations that count as enabled, because the recovery enables them first."""
         self.disabled_ids: set[str] = set()
         """The disabled destinations of the current page."""
-        self.names = scope_names.destination_labels(tx, None if is_unrestricted_actor(actor) else tenants_of(actor))
         active = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
         remaining_pauses = tuple(pause for pause in active.pauses if pauses.limit_scope_of(pause) not in lifted.resumed)
         self.active_pauses = replace(active, pauses=remaining_pauses)
@@ -720,7 +720,13 @@ class PreviewBuilder:
             failed_in = {handler: sorted(self.failed_in.get(handler, ()), key=str) for handler in handlers}
             yield FailureBaseline(destination, self._display_name(destination), newest_at, failed_in)
 
+    @cached_property
+    def _labels(self) -> dict[str, str]:
+        """The labels of the selected destinations. Use it only after the whole selection has been read."""
+        tenants = None if is_unrestricted_actor(self.actor) else tenants_of(self.actor)
+        return scope_names.find_labels(self.tx, tenants, {*self.last_dead_at, *(name for name, _ in self.counts)})
+
     def _display_name(self, destination: str) -> str:
         """Return a destination's unique display name, or the handler names for jobs without a destination."""
         handlers = sorted(self.handlers.get(destination, ()))
-        return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"
+        return self._labels.get(destination, destination) or f"handler {', '.join(handlers)}"

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from redrive.access import lookup
-from redrive.access.audit_descriptions import AuditChange
+from redrive.access.audit_descriptions import AuditChange, target_destinations
 from redrive.access.declaration import BY_TENANT, declaration_of, get, operation
 from redrive.domain.actor import (
     DEFAULT_TENANT,
@@ -95,9 +95,9 @@ def destination_changes(ledger: Ledger, destination_id: str, actor: str) -> list
 
 def _event_entries(tx: Tx, event_id: str, actor: str) -> list[TimelineEntry]:
     raw_id = lookup.resolve_event(tx, actor, event_id)
-    labels = scope_names.destination_labels(tx, tenants_of(actor))
     entries: list[TimelineEntry] = []
     deliveries = tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES + 1))
+    labels = scope_names.find_labels(tx, tenants_of(actor), (destination for _, _, destination in deliveries))
     for seq, delivery_id, destination in deliveries[:MAX_ENTRIES]:
         delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
         name = labels.get(destination, destination)
@@ -175,8 +175,8 @@ def _recent_replay_entries(tx: Tx, destination: str, actor: str) -> Iterator[Tim
 
 def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
-    labels = scope_names.destination_labels(tx, tenants_of(actor))
     page = search.search_audit(tx, AuditFilter(target=target), None, MAX_ENTRIES)
+    labels = scope_names.find_labels(tx, tenants_of(actor), target_destinations(page.items))
     if page.next is not None:
         text = f"showing the latest {MAX_ENTRIES} audit entries; see: redrive ledger audit list --target {target}"
         yield TimelineEntry(page.items[-1].at, "cut", text, {"told": MAX_ENTRIES})
