@@ -36,7 +36,6 @@ WHOLE_LEDGER: Final = frozenset({"operations.verify", "audit.verify", "audit.exp
 BULK_READS: Final = {
     *("operations.verify", "audit.verify", "audit.export", "diagnose", "dead_letters.export", "sweeps.export"),
     "destinations.list",  # returns every destination, which takes the client ten requests
-    *("sweeps.check", "sweeps.rehearse"),  # their command counts the rows of every swept table
     "preview_resend",  # lists every selected event
     "sweeps.preview_restore",  # restores every batch, and rolls it back
 }

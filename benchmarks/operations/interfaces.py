@@ -32,9 +32,10 @@ INTERFACES: Final = ("library", "rest", "cli")
 USERS: Final = {"admin": None, "tenant": frozenset({SUBJECT})}
 """The tenants to which each user is restricted."""
 CHANGING_COMMANDS: Final = {command for name, command in COMMAND_OF.items() if OPERATIONS[name].changes}
+COUNTING_COMMAND: Final = ("cli", "sweeps.check")
+"""Unlike its operation, ``sweep check`` also counts the rows of every swept table."""
 OTHER_ARGUMENTS: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
-    **dict.fromkeys(("check", "config", "config version"), (Kind.READ, ())),
-    "status metrics": (Kind.BULK_READ, ()),  # counts the overdue rows of every swept table
+    **dict.fromkeys(("check", "config", "config version", "status metrics"), (Kind.READ, ())),
     "policy tune": (Kind.BULK_READ, (f"--tenant={SUBJECT}",)),
     "token portal-link": (Kind.CHANGE, ("/portal", "--tenant=tenant-00001")),
     "enqueue": (
@@ -75,10 +76,11 @@ def time_operations(
         for name, cases in Script(app, targets, hooks).steps():
             if not _applies(timings, interface, user, name):
                 continue
+            kind = Kind.BULK_READ if (interface, name) == COUNTING_COMMAND else kind_of(name)
             for arguments in cases:
                 call = Call(interface, user, name, _describe(arguments, targets))
                 if function := invocation(name, arguments):
-                    timings.measure(call, kind_of(name), function)
+                    timings.measure(call, kind, function)
                 if (interface, user) != ("library", "admin") and call in timings.seconds:
                     break
     if interface == "cli" and not USERS[user]:
@@ -99,15 +101,15 @@ def _applies(timings: Timings, interface: str, user: str, name: str) -> bool:
 
 
 def _time_other_commands(timings: Timings) -> None:
-    """Time the commands that call no operation, and the start of a real process."""
+    """Time the commands that call no operation, and ``status`` as a real process, with its start-up."""
     for name in sorted(OTHER_COMMANDS):
         if name in OTHER_ARGUMENTS:
             kind, arguments = OTHER_ARGUMENTS[name]
             timings.measure(Call("cli", "admin", name), kind, partial(run_command, *name.split(), *arguments))
         else:
             timings.untimed[f"redrive {name}"] = "runs workers, copies or purges the ledger, or needs no ledger"
-    start = partial(subprocess.run, cli_rig.command("worker", "list"), check=True, capture_output=True)
-    timings.measure(Call("cli", "admin", "start-up", "worker list"), Kind.READ, start)
+    start = partial(subprocess.run, cli_rig.command("status"), check=True, capture_output=True)
+    timings.measure(Call("cli", "admin", "process", "status"), Kind.READ, start)
 
 
 def run_command(*words: str, tenant: str | None = None) -> None:
@@ -142,6 +144,8 @@ def _command(app: Redrive, user: str, name: str, case: dict[str, Any]) -> Invoca
         return None
     subject = next(iter(read_signature(attrgetter(name)(app)).parameters))
     words = command_line(template, case, subject)
+    if words and name == "sweeps.rehearse":  # the counts are timed with COUNTING_COMMAND
+        words = [*words, "--no-counts"]
     return words and partial(run_command, *words, tenant=SUBJECT if USERS[user] else None)
 
 
