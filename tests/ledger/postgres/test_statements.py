@@ -15,6 +15,7 @@ import psycopg
 import pytest
 from tests.support.reads_support import START, LedgerHarness
 
+from redrive import Context, JobSpec, Redrive, Retry
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.ledger.postgres.statements import get_statement
@@ -636,3 +637,21 @@ def test_idle_poll_reads_only_the_first_entries_of_two_indexes(
         assert indexes_used(plan) in ({"delivery_state_claimable"}, {ENDS})
         assert "Limit" in {node["Node Type"] for node in plan}
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a look sorts"
+
+
+@pytest.mark.slow
+def test_search_for_surges_reads_the_attempts_of_a_retrying_job_once(database: str) -> None:
+    def fail(context: Context, payload: object) -> None:
+        raise Retry(after="1h")
+
+    LedgerHarness(database).close()
+    with Redrive(database, environment="test") as app:
+        app.handler("bill")(fail)
+        app.enqueue_many([JobSpec("bill", key=number) for number in range(20)])
+        app.run(burst=True)
+    with psycopg.connect(database, autocommit=True, cursor_factory=psycopg.RawCursor) as conn:
+        ((seqs,),) = conn.execute("SELECT array_agg(seq)::text FROM redrive.delivery")
+        text = statement_text("surge_retrying")
+        plan = explain(conn, text, [seqs, 2**62], generic=False, options="ANALYZE, FORMAT JSON")
+    assert plan[0]["Actual Rows"] == 20
+    assert sum(node["Actual Loops"] for node in plan if node.get("Relation Name") == "attempt") == 20

@@ -19,16 +19,19 @@ SELECT handler, task, category, min(marked_at) FROM {schema}.expected_cause GROU
 
 -- name: surge_retrying
 -- Those of some deliveries that are unfinished although they first failed before a time. Flag 128 marks a snooze.
--- $1 seqs $2 time
-SELECT * FROM (
+-- Each step is materialized, so that the attempts are read once, and not for customers' endpoints. $1 seqs $2 time
+WITH own_work AS MATERIALIZED (
+  SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d
+  WHERE d.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+    AND NOT EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination)
+), retrying AS MATERIALIZED (
   SELECT (SELECT min(a.ended_at + 0) FROM {schema}.attempt a
           WHERE a.seq = s.seq AND a.generation = s.generation AND a.flags & 128 = 0) AS failed_at,
-         s.seq, d.handler, d.destination, d.tenant, s.last_category
-  FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
-  WHERE s.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value))) AND d.seq = s.seq
-    AND s.disposition + 0 <= 1 AND s.last_category IS NOT NULL
-    AND NOT EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination)
-) AS retrying WHERE failed_at <= $2::bigint
+         d.seq, d.handler, d.destination, d.tenant, s.last_category
+  FROM own_work d CROSS JOIN {schema}.delivery_state s
+  WHERE s.seq = d.seq AND s.disposition + 0 <= 1 AND s.last_category IS NOT NULL
+)
+SELECT * FROM retrying WHERE failed_at <= $2::bigint
 
 -- name: surge_handler_periods
 -- $1 JSON object with handlers as keys $2 the hour from which to return minutes instead of hours
@@ -115,7 +118,8 @@ WHERE (SELECT first_due_at FROM {schema}.delivery d WHERE d.seq = t.seq) >= $1::
 
 -- name: surge_endpoint_failures
 -- Rows of DeliveryResult for the endpoints' open dead letters and retrying deliveries, apart from those in a current
--- streak of failures. Flag 128 marks a snooze. $1 seqs of the retrying deliveries $2 earliest failure $3 cap
+-- streak of failures. Most retrying deliveries are in a streak, so their state is read last.
+-- Flag 128 marks a snooze. $1 seqs of the retrying deliveries $2 earliest failure $3 cap
 WITH letters AS MATERIALIZED (
   SELECT seq, generation, attempts, destination, first_at FROM {schema}.dead_letter
   WHERE state = 'open' AND acknowledged_at IS NULL AND died_at >= $2::bigint AND handler = 'webhook'
@@ -123,19 +127,19 @@ WITH letters AS MATERIALIZED (
   SELECT seq, generation, attempts, destination, first_at FROM {schema}.dead_letter
   WHERE state = 'open' AND acknowledged_at IS NOT NULL AND died_at >= $2::bigint AND handler = 'webhook'
   UNION ALL
-  SELECT s.seq, s.generation, s.attempt, d.destination, d.first_due_at
-  FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
-  WHERE s.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value))) AND d.seq = s.seq
-    AND d.handler = 'webhook'
-), failed AS MATERIALIZED (
-  SELECT seq, destination, attempts,
-         (SELECT min(a.ended_at + 0) FROM {schema}.attempt a
-          WHERE a.seq = l.seq AND a.generation = l.generation AND a.flags & 128 = 0) AS failed_at
-  FROM letters l
+  SELECT d.seq, NULL, NULL, d.destination, d.first_due_at FROM {schema}.delivery d
+  WHERE d.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value))) AND d.handler = 'webhook'
+), selected AS MATERIALIZED (
+  SELECT seq, generation, attempts, destination FROM letters l
   WHERE destination IN (SELECT destination_id FROM {schema}.managed_endpoint)
     AND NOT EXISTS (SELECT 1 FROM {schema}.failure_streak f
                     WHERE f.destination_id = l.destination AND f.failures > 0 AND f.first_at <= l.first_at)
   ORDER BY seq DESC LIMIT $3::bigint
+), failed AS MATERIALIZED (
+  SELECT l.seq, l.destination, coalesce(l.attempts, s.attempt) AS attempts,
+         (SELECT min(a.ended_at + 0) FROM {schema}.attempt a
+          WHERE a.seq = l.seq AND a.generation = coalesce(l.generation, s.generation) AND a.flags & 128 = 0) AS failed_at
+  FROM selected l LEFT JOIN {schema}.delivery_state s ON s.seq = l.seq
 )
 SELECT failed_at, destination,
        (SELECT event_type FROM {schema}.event e
