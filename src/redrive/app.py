@@ -305,8 +305,9 @@ class Redrive(
 
         Every process returns the same values, so scrape only one.
         """
-        backlogs = dict if self._cleanup_policies is None and not self._pending_policies else self.sweeps._backlogs
-        return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
+        ledger = self.ledger  # if it cannot be opened, start no count
+        backlogs = self.sweeps._start_backlog_counts() if self._declared_policies else dict
+        return render_metrics(ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:
         """Return the depth and state of each configured queue. Blocks while querying the brokers."""

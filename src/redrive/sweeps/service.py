@@ -746,9 +746,9 @@ class Sweeps:
         state = "awaits confirmation" if latest[0].awaits_confirmation else "is incomplete"
         return f"{latest[0].id} {state}: {latest[0].problem}"
 
-    def _backlogs(self) -> Mapping[str, SweepBacklog | None]:
-        """Return each enabled policy's overdue rows and last complete sweep, or None where they are unavailable."""
-        return self._monitor.read(name for name, policy in self._policies.items() if policy.enabled)
+    def _start_backlog_counts(self) -> Callable[[], Mapping[str, SweepBacklog | None]]:
+        """Start to count each enabled policy's overdue rows, and return a function that waits for the results."""
+        return self._monitor.start(name for name, policy in self._policies.items() if policy.enabled)
 
     @translate_errors()
     def _count_backlog(self, policy: str) -> SweepBacklog:

@@ -51,7 +51,7 @@ def test_suggested_cleanup_policy_respects_legal_holds_and_child_tables(
             app.sweeps.confirm(sweep.id, reason="backlog")
         app.run(burst=True)
         assert app.sweeps.show(sweep.id).is_whole is children
-        backlog = app.sweeps._backlogs()["notes"]
+        backlog = app.sweeps._start_backlog_counts()()["notes"]
         assert backlog is not None
         assert (backlog.overdue, backlog.completed_at is not None) == (0 if children else 1, children)
     assert swept.notes() == left

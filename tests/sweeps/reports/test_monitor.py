@@ -22,10 +22,10 @@ def test_metrics_scrapes_return_the_cached_sweep_backlog_while_a_slow_recount_ru
         return SweepBacklog(len(calls), None)
 
     metrics = monitor.Monitor(count)
-    assert metrics.read(["notes"]) == {"notes": (1, None)}
+    assert metrics.start(["notes"])() == {"notes": (1, None)}
     monkeypatch.setattr(monitor, "MAX_WAIT_S", 0)
     try:
-        assert [metrics.read(["notes"]) for _ in range(3)] == [{"notes": (1, None)}] * 3
+        assert [metrics.start(["notes"])() for _ in range(3)] == [{"notes": (1, None)}] * 3
         assert stuck.wait(60)
         assert len(calls) == 2
     finally:

@@ -28,13 +28,20 @@ class Monitor:
         self._fresh_until: dict[str, float] = {}
         """Monotonic time until which a result is reused instead of counted again."""
 
-    def read(self, policies: Iterable[str]) -> dict[str, SweepBacklog | None]:
-        """Return each policy's latest backlog, or None if the count failed or the first one is still running."""
+    def start(self, policies: Iterable[str]) -> Callable[[], dict[str, SweepBacklog | None]]:
+        """Start the counts, and return a function that waits for each policy's latest backlog.
+
+        A backlog is None if its count failed, or if the first one is still running.
+        """
         names, deadline = sorted(policies), time.monotonic() + MAX_WAIT_S
         threads = [self._start_refresh(name) for name in names if self._is_due(name)]
-        for thread in threads:
-            thread.join(max(0, deadline - time.monotonic()))
-        return {name: self._results.get(name) for name in names}
+
+        def collect() -> dict[str, SweepBacklog | None]:
+            for thread in threads:
+                thread.join(max(0, deadline - time.monotonic()))
+            return {name: self._results.get(name) for name in names}
+
+        return collect
 
     def _is_due(self, policy: str) -> bool:
         running = policy in self._threads and self._threads[policy].is_alive()

@@ -314,7 +314,7 @@ def _next_scopes(
     if rows.is_without_tenant(tenant):  # those rows come last
         return [], None
     scopes: list[Scope] = []
-    tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit, with_invalid_periods=True)).all()
+    tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit, for_sweep=True)).all()
     for name, has_old_rows, needs_split in tenants:
         if needs_split:
             pieces, cursor = _split_tenant(db, rows, Scope(name, cutoff_at))

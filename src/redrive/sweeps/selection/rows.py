@@ -40,6 +40,7 @@ from redrive.sweeps.selection.locks import LateRows, RowLocks
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
 _CUTOFF: Final = sa.bindparam("1cutoff", type_=sa.BigInteger())
+_FOR_SWEEP: Final = sa.bindparam("1for_sweep", type_=sa.Boolean())
 _FALLBACK_CUTOFF: Final = sa.bindparam("1fallback", INVALID_CUTOFF, type_=sa.BigInteger())
 _SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
 _FREE, _HELD = -2, -1
@@ -428,15 +429,15 @@ class Rows:
             bounds["cutoff_at"] = db.execute(*self.tenant_cutoff(Scope(tenant, cutoff_at))).scalar_one()
         return bounds
 
-    def tenants(self, after: Value | None, cutoff_at: int, limit: int, *, with_invalid_periods: bool = False) -> Asked:
-        """Select the next tenants, whether each has expired rows, and whether these exceed one partition.
+    def tenants(self, after: Value | None, cutoff_at: int, limit: int, *, for_sweep: bool = False) -> Asked:
+        """Select the next tenants, whether each has expired rows, and with ``for_sweep`` if these exceed a partition.
 
-        ``with_invalid_periods`` counts all past rows of a tenant with an invalid period, so that a sweep reports it.
+        ``for_sweep`` also counts all past rows of a tenant with an invalid period, so that the sweep reports it.
         """
-        fallback = cutoff_at + self.policy.keep_us if with_invalid_periods else INVALID_CUTOFF
+        fallback = cutoff_at + self.policy.keep_us if for_sweep else INVALID_CUTOFF
         if after is None:
-            return self._first_tenants(Scope("", cutoff_at), limit=limit, fallback=fallback)
-        return self._later_tenants(Scope(after, cutoff_at), limit=limit, fallback=fallback)
+            return self._first_tenants(Scope("", cutoff_at), limit=limit, fallback=fallback, for_sweep=for_sweep)
+        return self._later_tenants(Scope(after, cutoff_at), limit=limit, fallback=fallback, for_sweep=for_sweep)
 
     @cached_statement
     def _first_tenants(self, scope: Scope) -> Any:
@@ -456,7 +457,9 @@ class Rows:
         walk = sa.select(first_tenant.scalar_subquery().label("tenant")).cte("walk", recursive=True)
         next_tenant = lowest_tenant.where(column > walk.c.tenant).correlate(walk).scalar_subquery()
         walk = walk.union_all(sa.select(next_tenant).where(walk.c.tenant.is_not(None)))
-        query = sa.select(read(walk.c.tenant), *self._expired_row_tests(walk.c.tenant))
+        has_expired, needs_split = self._expired_row_tests(walk.c.tenant)
+        # The second test reads up to a partition of each tenant's rows, so only a sweep runs it.
+        query = sa.select(read(walk.c.tenant), has_expired, sa.case((_FOR_SWEEP, needs_split), else_=sa.false()))
         return query.where(walk.c.tenant.is_not(None)).limit(_LIMIT)
 
     def _expired_row_tests(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
