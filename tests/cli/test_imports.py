@@ -119,6 +119,13 @@ def test_cleanup_policy_does_not_make_an_unrelated_command_import_the_sweep_serv
 
 
 @pytest.mark.slow
+def test_status_names_a_policy_without_history_although_it_loads_no_sweep_service(folder: Path) -> None:
+    ok("init")
+    write(folder, [("cleanup.toml", POLICY)])
+    assert "sweep reports of notes" in ok("status", "--config", "cleanup.toml").out
+
+
+@pytest.mark.slow
 def test_objects_of_the_application_are_finalized_at_exit(folder: Path) -> None:
     write(folder, [("shop.py", APP_WITH_FINALIZER)])
     ok("init")
