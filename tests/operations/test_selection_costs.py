@@ -72,6 +72,18 @@ def test_actions_by_event_id_do_not_look_up_the_backlog(app):
     assert app.preview_cancellation(event_id="order-1").count == 2
 
 
+def test_rekey_does_not_fetch_every_plain_payload(database, monkeypatch):
+    ledger_fill.prepare(database)
+    monkeypatch.setenv("REDRIVE_SECRET_KEY", "any text of 32 characters or more")
+    with Redrive(database) as app:
+        app.configure_webhooks(secret_keys=["env:REDRIVE_SECRET_KEY"])
+        app.destinations.rekey()
+        ledger_fill.fill(database, OTHERS, "other", finished=True)
+        before = count_statements(app.destinations.rekey, monkeypatch)
+        ledger_fill.fill(database, OTHERS, "other", finished=True)
+        assert count_statements(app.destinations.rekey, monkeypatch) == before
+
+
 def test_export_reads_a_page_of_payloads_at_once(app, monkeypatch):
     ledger_fill.fill(app.url, EVENTS, "bill", dead=True)
     exported = []

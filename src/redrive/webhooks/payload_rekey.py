@@ -9,7 +9,7 @@ from typing import Any, Final
 from redrive.domain.envelope import Undecodable
 from redrive.domain.sensitive import ENCRYPTED_PREFIX, ENCRYPTED_TYPE, is_encrypted
 from redrive.ledger.base import Ledger
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.stored_request import dump_request, load_request
 from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.payload_cipher import PayloadCipher
@@ -38,6 +38,7 @@ def rekeyed_pages(ledger: Ledger, cipher: PayloadCipher) -> Iterator[tuple[str, 
 
 
 def _read_page(source: str, after: int, tx: Tx) -> list[Row]:
+    prefer_index_scans(tx, sort=False)
     return tx.rows(sql(f"rekey_{source}_page"), (after, _PAGE_SIZE))
 
 
