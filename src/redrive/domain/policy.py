@@ -7,7 +7,7 @@ import enum
 import hashlib
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
@@ -179,7 +179,7 @@ class ResolvedPolicy(Policy):
 
     def spec(self) -> str:
         """Return the policy as canonical JSON, which the ledger stores and :attr:`version` hashes."""
-        values = asdict(self)
+        values = {field.name: getattr(self, field.name) for field in fields(self)}  # asdict is several times slower
         if not self.count_throttled:
             del values["count_throttled"]  # keeps the versions of stored policies unchanged
         return json.dumps(values, sort_keys=True, separators=(",", ":"))

@@ -216,9 +216,7 @@ class DestinationSettings:
 
     def _to_json(self) -> str:
         """Serialize the settings for storage, except the URL, scope and event types, which are stored separately."""
-        data = asdict(self)
-        for name in ("url", "scope", "event_types"):
-            del data[name]
+        data = {name: getattr(self, name) for name in _FIELD_NAMES - {"url", "scope", "event_types"}}
         if self.credential_scope is None:
             del data["credential_scope"]
         if self.signatures == _STANDARD_ONLY:
@@ -228,7 +226,7 @@ class DestinationSettings:
         if not self.reports_outcomes:
             del data["reports_outcomes"]
         data["policy"] = json.loads(self.policy.spec())
-        return json.dumps(data, sort_keys=True, separators=(",", ":"))
+        return json.dumps(data, sort_keys=True, separators=(",", ":"), default=asdict)
 
     @classmethod
     def _from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
