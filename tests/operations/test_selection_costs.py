@@ -10,6 +10,7 @@ from redrive import DestinationSettings, Redrive
 from redrive.domain.policy import JOBS
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
 from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
@@ -82,6 +83,14 @@ def test_rekey_does_not_fetch_every_plain_payload(database, monkeypatch):
         before = count_statements(app.destinations.rekey, monkeypatch)
         ledger_fill.fill(database, OTHERS, "other", finished=True)
         assert count_statements(app.destinations.rekey, monkeypatch) == before
+
+
+def test_purge_does_not_read_the_dead_letters_of_other_spans(app):
+    ledger_fill.fill(app.url, OTHERS, "other", finished=True)
+    ledger_fill.fill(app.url, 5 * OTHERS, "failed", dead=True)
+    ledger_fill.settle(app.url)
+    scan_span = partial(app.ledger.read_sync, lambda tx: tx.rows(sql("retention_look"), (0, OTHERS, OTHERS)))
+    assert measure("tuples_returned", scan_span) < 5 * OTHERS
 
 
 def test_export_reads_a_page_of_payloads_at_once(app, monkeypatch):

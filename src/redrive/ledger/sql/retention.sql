@@ -25,8 +25,9 @@ ORDER BY after_seq
 -- Deliveries in seq order: state, enqueue time, whether a dead letter is open and, if finished, the time of the last
 -- history entry.
 -- $1 after $2 to $3 limit
+-- With EXISTS, PostgreSQL may hash every open dead letter for each page.
 SELECT s.seq, s.disposition, d.first_queued_at,
-       EXISTS (SELECT 1 FROM {schema}.dead_letter l WHERE l.seq = s.seq AND l.state = 'open'),
+       (SELECT 1 FROM {schema}.dead_letter l WHERE l.seq = s.seq AND l.state || '' = 'open' LIMIT 1) IS NOT NULL,
        CASE WHEN s.disposition > 1
             THEN greatest(d.first_queued_at,
                           (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = s.seq),
