@@ -34,11 +34,10 @@ OPERATIONS: Final = tenancy.OPERATIONS | {
 }
 WHOLE_LEDGER: Final = frozenset({"operations.verify", "audit.verify", "audit.export", "diagnose", "destinations.rekey"})
 BULK_READS: Final = {
-    *("operations.verify", "audit.verify", "audit.export", "diagnose", "dead_letters.export", "sweeps.export"),
-    "destinations.list",  # returns every destination, which takes the client ten requests
-    "preview_resend",  # lists every selected event
-    "sweeps.preview_restore",  # restores every batch, and rolls it back
+    *("operations.verify", "audit.verify", "audit.export", "diagnose", "dead_letters.export"),
 }
+TENANT_READS: Final = frozenset({"destinations.list", "sweeps.export", "sweeps.preview_restore"})
+"""Calls whose cost is proportional to the tenants that they select. They are bulk reads only if they select all."""
 UNTIMED: Final[Mapping[str, str]] = {
     "operations.repair_clock": "SQLite only",
     **dict.fromkeys(("adopt_ledger", "rename_environment"), "needs a ledger of another environment"),
@@ -55,8 +54,8 @@ BLOCK: Final = f"""
 """
 
 
-def kind_of(name: str) -> Kind:
-    if name in BULK_READS:
+def kind_of(name: str, *, all_tenants: bool = True) -> Kind:
+    if name in BULK_READS or (all_tenants and name in TENANT_READS):
         return Kind.BULK_READ
     return Kind.CHANGE if OPERATIONS[name].changes else Kind.READ
 

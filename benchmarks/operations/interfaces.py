@@ -15,7 +15,7 @@ from tests.tenancy.cases import find
 from tests.tenancy.command_lines import command_line, flatten
 from tests.tenancy.command_table import COMMAND_OF, OTHER_COMMANDS
 
-from benchmarks.operations.calls import OPERATIONS, UNTIMED, WHOLE_LEDGER, Script, kind_of
+from benchmarks.operations.calls import OPERATIONS, TENANT_READS, UNTIMED, WHOLE_LEDGER, Script, kind_of
 from benchmarks.operations.fill import EVENT_TYPE, SUBJECT
 from benchmarks.operations.ledger import Targets
 from benchmarks.operations.timings import Call, Kind, Refused, Timings
@@ -26,6 +26,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
+from redrive.ledger.queries.search import MAX_PAGE
 from redrive.process.argument_types import read_signature
 
 INTERFACES: Final = ("library", "rest", "cli")
@@ -64,7 +65,7 @@ def time_operations(
     """Time every operation that the interface has and that the user may call. This ruins the ledger.
 
     The library's unrestricted user makes every call. The others reach the same methods, so they stop at each
-    operation's first accepted case.
+    operation's first accepted case, or at that for one tenant if only it has a time limit.
     """
     timings.untimed |= UNTIMED
     with rest_client(app, user) as client:
@@ -76,13 +77,19 @@ def time_operations(
         for name, cases in Script(app, targets, hooks).steps():
             if not _applies(timings, interface, user, name):
                 continue
-            kind = Kind.BULK_READ if (interface, name) == COUNTING_COMMAND else kind_of(name)
             for arguments in cases:
                 call = Call(interface, user, name, _describe(arguments, targets))
+                all_tenants = not USERS[user] and "tenant" not in arguments
+                is_counting = (interface, name) == COUNTING_COMMAND
+                kind = Kind.BULK_READ if is_counting else kind_of(name, all_tenants=all_tenants)
                 if function := invocation(name, arguments):
                     timings.measure(call, kind, function)
-                if (interface, user) != ("library", "admin") and call in timings.seconds:
+                needs_narrow_case = name in TENANT_READS and kind is Kind.BULK_READ
+                if (interface, user) != ("library", "admin") and call in timings.seconds and not needs_narrow_case:
                     break
+        if interface == "rest":
+            read_page = partial(client._http.get, "/destinations", limit=MAX_PAGE)
+            timings.measure(Call(interface, user, "destinations.list", "one page"), Kind.READ, read_page)
     if interface == "cli" and not USERS[user]:
         _time_other_commands(timings)
 
