@@ -438,6 +438,8 @@ CREATE TABLE destination (
 
 CREATE INDEX destination_by_name ON destination USING btree (name, tenant);
 
+CREATE INDEX destination_in_order ON destination USING btree (tenant COLLATE "C", name COLLATE "C");
+
 CREATE INDEX destination_staff_disabled ON destination USING btree (tenant)
   WHERE enabled = 0 AND strpos(name, '~'::text) = 0 AND strpos(settings, '"stored:secret-'::text) = 0;
 
