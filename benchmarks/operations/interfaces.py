@@ -68,6 +68,8 @@ def time_operations(
     operation's first accepted case, or at that for one tenant if only it has a time limit.
     """
     timings.untimed |= UNTIMED
+    if interface == "cli" and not USERS[user]:
+        _time_other_commands(timings)  # first, because the operations erase their tenant
     with rest_client(app, user) as client:
         invocation = {
             "library": partial(_method_call, app, {"actor": Actor("ada", Role.ADMIN, "library", USERS[user])}),
@@ -90,8 +92,6 @@ def time_operations(
         if interface == "rest":
             read_page = partial(client._http.get, "/destinations", limit=MAX_PAGE)
             timings.measure(Call(interface, user, "destinations.list", "one page"), Kind.READ, read_page)
-    if interface == "cli" and not USERS[user]:
-        _time_other_commands(timings)
 
 
 def _applies(timings: Timings, interface: str, user: str, name: str) -> bool:
