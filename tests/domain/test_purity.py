@@ -34,6 +34,7 @@ ALLOWED_MODULES = {
 ALLOWED_MODULES |= {"typing"}
 ALLOWED_NAMES = {
     "base64": {"b64decode", "b64encode"},
+    "binascii": {"b2a_base32"},
     "bisect": {"bisect_left", "bisect_right"},
     "collections": {"Counter", "defaultdict"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
@@ -57,6 +58,8 @@ IMPURE_BUILTINS = {
     "hash",
     "id",
 }
+ALLOWED_CALLS = {"payload_size.py": {"id"}}
+"""That module uses ``id`` to recognize an object that it has already measured. No result depends on the address."""
 IMPURE_METHODS = {"now", "today", "utcnow", "uuid1", "uuid4", "fromtimestamp", "astimezone"}
 
 
@@ -98,7 +101,7 @@ def test_purity_lint_covers_the_core_domain_modules() -> None:
 def test_domain_modules_have_no_imports_or_calls_with_side_effects(path: Path) -> None:
     tree = ast.parse(path.read_text(encoding="utf-8"), path.name)
     assert [entry for entry in imports(tree) if not allowed(*entry)] == []
-    assert impure_calls(tree) == []
+    assert set(impure_calls(tree)) <= ALLOWED_CALLS.get(path.name, set())
     assert not [node for node in ast.walk(tree) if isinstance(node, ast.AsyncFunctionDef | ast.Global)] or (
         path.name == "ports.py"
     )

@@ -28,11 +28,11 @@ Earlier releases encoded each part in the type that it was given, and their tomb
 ledger that has such *legacy* IDs therefore looks up the ID of every spelling of a key.
 """
 
-import binascii
 import enum
 import hashlib
 import itertools
 import re
+from binascii import b2a_base32
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
@@ -288,7 +288,7 @@ def attempt_id(delivery: bytes, fence: int) -> bytes:
 def to_text(prefix: str, raw: bytes) -> str:
     """Format a 16-byte ID as the prefix, an underscore and 26 lower-case Crockford base32 characters."""
     # Base32 encodes groups of five bytes. The first six characters hold only the added zeros.
-    digits = binascii.b2a_base32(raw.rjust(20, b"\0"), alphabet=_ALPHABET_BYTES)
+    digits = b2a_base32(raw.rjust(20, b"\0"), alphabet=_ALPHABET_BYTES)
     return f"{prefix}_{digits[6:].decode()}"
 
 

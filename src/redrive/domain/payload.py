@@ -7,7 +7,6 @@ import contextlib
 import json
 import math
 import re
-import sys
 from collections.abc import Callable, Iterable
 from itertools import accumulate
 from typing import Any, Self
@@ -26,6 +25,7 @@ _LONG_NUMBER = b"0" * 200
 _DEPTH_CHANGES = dict(zip(b"[]{}", (1, -1, 1, -1), strict=True))
 _NON_BRACKET_BYTES = bytes(set(range(256)) - _DEPTH_CHANGES.keys())
 _MAX_INT_BITS = 8192
+_UNLIMITED_ROOM = 2**63 - 1
 _SMALL_BYTES = 2**20
 # Possessive quantifiers and an optional closing quote keep this linear on any input.
 _STRING_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
@@ -89,7 +89,7 @@ def canonical_json(value: object, limit: SizeLimit = LARGEST_DOCUMENT) -> bytes:
     if not is_plain:
         size = min_json_size(value, limit.max_bytes)
         limit.check(size, is_exact=False)
-        is_plain = size > _SMALL_BYTES and _plain_room(value, MAX_DEPTH, sys.maxsize) >= 0
+        is_plain = size > _SMALL_BYTES and _plain_room(value, MAX_DEPTH, _UNLIMITED_ROOM) >= 0
     try:
         body = "".join(_encode_chunks(value, 0)).encode("utf-8") if is_plain else None
     except ValueError:  # a non-finite number or lone surrogate, which _validate_value locates

@@ -54,7 +54,8 @@ DECLARE
   renamed constant jsonb := '{
     "close_1": "close_attempts", "close_2": "close_attempts", "gates_of_1": "named_gates_of", "wake_1": "wake_due",
     "extend_1": "extend_leases", "extend_2": "extend_leases", "extend_3": "extend_leases",
-    "publish_1": "publish_events", "publish_2": "publish_events", "ceilings_1": "has_ceilings"}';
+    "publish_1": "publish_events", "publish_2": "publish_events", "ceilings_1": "has_ceilings",
+    "hand_over_1": "hand_over_turns", "advance_turns_1": "review_turns", "event_options_1": "webhook_options"}';
   pair record;
   command text;
 BEGIN
@@ -81,6 +82,8 @@ BEGIN
     END LOOP;
     EXECUTE format('DROP FUNCTION %s', pair.predecessor);
   END LOOP;
+  -- These have no single successor. Only other functions called them.
+  DROP FUNCTION IF EXISTS {schema}.canonical_value, {schema}.without_nul, {schema}.check_size;
 END
 $$
 
