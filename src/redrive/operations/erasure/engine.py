@@ -235,7 +235,7 @@ def _record_archives(
 def _end_step(tx: Tx, now: int, erasure: ErasureState) -> None:
     """Move to the next step. After the last one, finish the erasure or prepare another pass."""
     position = (_STEP_NAMES.index(erasure.step) + 1) % len(STEPS)
-    erasure.step, erasure.cursor, erasure.name_cursor = _STEP_NAMES[position], 0, ""
+    erasure.start_step(_STEP_NAMES[position])
     if position:
         return
     erasure.passes += 1

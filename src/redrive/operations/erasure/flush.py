@@ -62,7 +62,7 @@ def _erase_tenant(tx: Tx, now: int, tenant: str, actor: str) -> dict[str, int]:
     )
     step_names = _WORK_STEPS if tenant in (DEFAULT_TENANT, ALERT_TENANT) else _CUSTOMER_STEPS
     for step in STEPS:
-        erasure.cursor = 0
+        erasure.start_step(step.name)
         has_more = step.name in step_names
         while has_more and step.run is not None:
             has_more = step.run(tx, now, erasure)

@@ -59,6 +59,10 @@ class ErasureState:
             return self.actor_name
         return Actor(self.actor_name, Role.read(self.actor_role), self.actor_source)
 
+    def start_step(self, name: str) -> None:
+        """Go to the beginning of a step."""
+        self.step, self.cursor, self.name_cursor = name, 0, ""
+
     def count(self, kind: str, erased: int) -> None:
         """Add to the number of erased records of a kind."""
         self.counts[kind] = self.counts.get(kind, 0) + erased
