@@ -378,6 +378,7 @@ def test_a_worker_waits_for_a_ledger_that_is_busy_when_it_starts(
 
         with locked(app):
             asyncio.run(stop_during_registration(app, caplog))
+            app.close()  # waits for a registration that was still in flight, which must meet the lock too
         caplog.clear()
         asyncio.run(main())
         assert query(app, "SELECT count(*), count(stopped_at) FROM worker") == [(1, 1)]
