@@ -28,7 +28,8 @@ pytestmark = pytest.mark.slow
 
 SETTLING_S = 2.0
 """Seconds for the last reports and plans after a job."""
-COUNTED_S = 60.0
+COUNTED_S = 180.0
+"""Long enough for the jitter of the intervals to average out."""
 MAX_STATEMENTS_PER_S = 5
 MAX_CLOCK_STEPS_PER_S = 15
 """The loop's clock steps to each timer, and to each call in another thread."""

@@ -146,10 +146,10 @@ def check_running(tx: Tx, where: str, environment: str | None = None) -> None:
 
     This reads two small tables, so it is cheap enough to run on every heartbeat.
     """
-    if environment is not None:
-        check_stored_environment(tx.rows(sql("environment")), environment, where)
     latest_version = load(f"redrive.ledger.{tx.dialect}")[-1].version
-    breaking: int | None = tx.rows(sql("migration_breaking"), (latest_version,))[0][0]
+    ((stored_environment, breaking),) = tx.rows(sql("migration_running"), (latest_version,))
+    if environment is not None:
+        check_environment(stored_environment, environment, where)
     refuse_newer(breaking, breaking or latest_version, where)
 
 

@@ -60,7 +60,8 @@ lazy from redrive.runtime.internals import AppInternals
 ARCHIVE_INTERVAL_S: Final = 10.0
 BREAKERS_INTERVAL_S: Final = 10.0
 CLEANUP_INTERVAL_S: Final = 10.0
-AUTO_DISABLE_INTERVAL_S: Final = 10.0
+AUTO_DISABLE_INTERVAL_S: Final = 15.0
+ENDPOINTS_INTERVAL_S: Final = 10.0
 ENDPOINTS_ELECTION_S: Final = 5.0
 ERASURES_INTERVAL_S: Final = 10.0
 RECONCILE_INTERVAL_S: Final = 60.0
@@ -314,7 +315,7 @@ class _Endpoints(Duty):
     """Sends the endpoints' health notices and applies their template, in one worker at a time."""
 
     def __init__(self, app: AppInternals) -> None:
-        super().__init__(DutyKind.ENDPOINTS, AUTO_DISABLE_INTERVAL_S)
+        super().__init__(DutyKind.ENDPOINTS, ENDPOINTS_INTERVAL_S)
         self._ledger, self._handlers = app.ledger, app.job_handlers
 
     async def _run(self, final: bool) -> DutyResult:

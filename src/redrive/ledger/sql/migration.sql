@@ -73,6 +73,11 @@ SELECT coalesce(max(version), 0) FROM {schema}.schema_migration
 -- The first applied breaking migration after version $1.
 SELECT min(version) FROM {schema}.schema_migration WHERE version > $1 AND breaking
 
+-- name: migration_running
+-- The ledger's environment, and the first applied breaking migration after version $1.
+SELECT (SELECT environment FROM {schema}.ledger), min(version)
+FROM {schema}.schema_migration WHERE version > $1 AND breaking
+
 -- name: migration_workers
 -- Workers with a recent heartbeat that have not stopped. $1 since
 SELECT host, pid, version FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1 ORDER BY host, pid
