@@ -138,6 +138,8 @@ def test_access_log_of_a_mounted_console_has_no_link(tmp_path, monkeypatch):
         handler.setFormatter(uvicorn.logging.AccessFormatter("%(request_line)s %(status_code)s", use_colors=False))
         # A handler that an earlier test's server left behind could redact the record first.
         monkeypatch.setattr(logging.getLogger("uvicorn.access"), "handlers", [handler])
+        # An earlier test's call of dictConfig() disables the loggers that existed then.
+        monkeypatch.setattr(logging.getLogger("uvicorn.access"), "disabled", False)
         server = uvicorn.Server(uvicorn.Config(Console(app), port=0, lifespan="off", log_config=None, log_level="info"))
         thread = threading.Thread(target=server.run)
         thread.start()
