@@ -116,7 +116,7 @@ def _time_other_commands(timings: Timings) -> None:
         else:
             timings.untimed[f"redrive {name}"] = "runs workers, copies or purges the ledger, or needs no ledger"
     start = partial(subprocess.run, cli_rig.command("status"), check=True, capture_output=True)
-    timings.measure(Call("cli", "admin", "process", "status"), Kind.READ, start)
+    timings.measure(Call("process", "admin", "status"), Kind.READ, start)
 
 
 def run_command(*words: str, tenant: str | None = None) -> None:

@@ -67,6 +67,7 @@ def compare(context: Context) -> Figures:
         "portal": large.slowest(Kind.READ, "portal"),
         "read": large.slowest(Kind.READ, "library", "rest"),
         "command": large.slowest(Kind.READ, "cli"),
+        "process": large.slowest(Kind.READ, "process"),
     }
 
 
@@ -74,7 +75,8 @@ TITLES: Final = {
     "page": "Slowest console page, also during a replay or an outage",
     "portal": "Slowest portal page",
     "read": "Slowest reading call of the library or the REST API",
-    "command": "Slowest reading command",
+    "command": "Slowest reading command, without start-up",
+    "process": "`redrive status` as a new process",
 }
 SCENARIO = Scenario(
     rows=[
