@@ -251,8 +251,8 @@ def test_documented_script_verifies_an_audit_export_and_detects_tampering(
     perform_every_action(app, harness)
     app.limits.set(Gate(GateKind.ALL), rate="5/s", reason="größer\n=1+1")
     lines = [json.dumps(entry.as_dict()) for entry in app.audit.export()]
-    page = (Path(__file__).parents[2] / "docs" / "reference/operations.md").read_text("utf-8")
-    (code,) = re.findall(r"```python\n(.*?)```", page.partition("### Verify an export")[2], re.DOTALL)
+    page = (Path(__file__).parents[2] / "docs" / "reference/audit.md").read_text("utf-8")
+    (code,) = re.findall(r"```python\n(.*?)```", page.partition("## Verify an export")[2], re.DOTALL)
     monkeypatch.chdir(tmp_path)
     Path("audit.jsonl").write_text("\n".join(lines), "utf-8")
     exec(code, {})

@@ -25,7 +25,7 @@ from redrive.domain.units import DAY
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
-RECIPES = Path(__file__).parents[2] / "docs/operate/alert-receivers.md"
+RECIPES = Path(__file__).parents[2] / "docs/reference/alerts.md"
 
 
 @pytest.fixture(autouse=True)

@@ -18,7 +18,7 @@ from redrive.webhooks.signing import Signer, generate_secret
 pytestmark = pytest.mark.real_migrations
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "reference/protocol.md").read_text() + (DOCS / "webhooks/protocol.md").read_text()
+PAGE = (DOCS / "webhooks/protocol.md").read_text() + (DOCS / "reference/webhooks.md").read_text()
 TABLE = OutcomeTable()
 
 

@@ -30,7 +30,7 @@ _REPEATED_BACKTICK: Final = re.compile(r"`(?=`)")
 
 
 class AlertNotice(TypedDict):
-    """The JSON object that a handler or URL receives. ``docs/reference/operations.md`` describes the fields."""
+    """The JSON object that a handler or URL receives. ``docs/reference/alerts.md`` describes the fields."""
 
     id: str
     status: Literal["opened", "resolved"]

@@ -41,7 +41,7 @@ def test_saved_checkpoint_passes_and_names_the_redactions_that_it_does_not_cover
     assert rig.app.audit.verify(f"{saved}\n{report.checkpoint}").new_redactions == ()
     assert len(rig.app.audit.list().items) == len(entries)
 
-    manual = (Path(__file__).parents[3] / "docs/reference/operations.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/audit.md").read_text()
     monkeypatch.chdir(tmp_path)
     Path("audit.jsonl").write_text("\n".join(json.dumps(entry.as_dict()) for entry in entries))
     exec(re.search(r"import hashlib.*?(?=```)", manual, re.DOTALL)[0], {})

@@ -117,7 +117,7 @@ def _detect_queue(rows: Iterable[LogRow], first_row: LogRow) -> LogFormat:
     raise InvalidInput(
         f"the log needs a job ID column and a time column; found: {names}",
         param="from",
-        hint="map your columns with --column time=NAME --column id=NAME; see docs/reference/operations.md",
+        hint="map your columns with --column time=NAME --column id=NAME; see docs/reference/incidents.md",
     )
 
 
