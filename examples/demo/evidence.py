@@ -7,8 +7,8 @@ from pathlib import Path
 
 from checker import check
 
+from receiver import RecordedRequest, read_log
 from redrive import Redrive
-from redrive.testing.receiver import RecordedRequest, read_log
 from redrive.types import AttemptView, DeliveryFilter, DeliveryView, Disposition
 
 LEDGER = "redrive.db"

@@ -23,9 +23,9 @@ from evidence import LEDGER, PRODUCER, CrossCheck, Evidence, Kill
 from scenario import ANSWERS, INVOICES, LEASE_S, ORDERS, REPEATS, SLOW_S, TENANT, application, events, register
 from scenario import worker_environment as environment
 
+from receiver import Receiver, RecordedRequest
 from redrive import Conflict, Redrive
 from redrive.domain.identity import event_id, to_text
-from redrive.testing.receiver import Receiver, RecordedRequest
 
 LIMIT_S = 55.0
 WORKER = Path(__file__).with_name("worker.py")

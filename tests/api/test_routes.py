@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
+from examples.demo.receiver import Receiver
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
@@ -30,7 +31,6 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict
 from redrive.ledger.maintenance.purge import PURGED
 from redrive.ledger.tables.audit import append_audit
-from redrive.testing.receiver import Receiver
 from redrive.webhooks.guard import AddressPolicy
 
 EVENT = {"event_type": "order.paid", "event_id": "E-1", "payload": {"b": 1, "a": 2**60}}

@@ -13,14 +13,13 @@ import redrive.types
 PUBLIC_MODULES = re.compile(r"redrive(\.(types|testing|client|receiver|console|portal|api|tracing|contrib\.\w+))?")
 DOCUMENTED_MODULES = {"redrive.contrib.django.testing"}
 INTERNAL_IMPORTS = {
-    # The demo crashes a worker and audits the result, so it needs a scripted receiver and the ledger's raw rows.
+    # The demo crashes a worker and audits the result, so it needs the ledger's raw rows.
     "examples/demo/checker/__init__.py": {"redrive.domain.handlers", "redrive.domain.identity"},
     "examples/demo/checker/evidence.py": {
         *("redrive.domain.identity", "redrive.ledger", "redrive.ledger.opening"),
         *("redrive.ledger.postgres.connect", "redrive.ledger.tx"),
     },
-    "examples/demo/evidence.py": {"redrive.testing.receiver"},
-    "examples/demo/run.py": {"redrive.domain.identity", "redrive.testing.receiver"},
+    "examples/demo/run.py": {"redrive.domain.identity"},
 }
 
 

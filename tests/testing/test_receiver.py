@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from examples.demo.receiver import Receiver, read_log
+from examples.demo.receiver.script import ResponseScript
+from tests.support.pages import ROOT
 from tests.support.services.process_table import alive
 from tests.support.waiting import DEADLINE_S, until
 
-from redrive.testing.receiver import Receiver, read_log
-from redrive.testing.script import ResponseScript
 from redrive.webhooks.signing import Signer, generate_secret
 
 SECRET = generate_secret()
@@ -193,11 +194,11 @@ def test_restarted_receiver_resumes_counting_after_a_partial_log_line(tmp_path: 
 def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys, time\n"
-        "from redrive.testing.receiver import Receiver\n"
+        "from examples.demo.receiver import Receiver\n"
         f"receiver = Receiver({str(tmp_path)!r}); receiver.start()\n"
         "print(receiver.pid, flush=True); time.sleep(60)\n"
     )
-    with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as parent:
+    with subprocess.Popen([sys.executable, "-c", code], cwd=ROOT, stdout=subprocess.PIPE, text=True) as parent:
         assert parent.stdout is not None
         pid = int(parent.stdout.readline())
         parent.kill()

@@ -6,7 +6,7 @@ The **producer log** (:class:`ProducerLog`) has a ``tried`` line before each enq
 The **ledger** is read in one read-only transaction with the checker's own SQL, so that a bug in the engine's queries
 cannot hide itself.
 
-The **oracle** is the receiver's log (:class:`redrive.testing.receiver.RecordedRequest`) or, for Python jobs, an
+The **oracle** is the receiver's log (:class:`receiver.RecordedRequest`) or, for Python jobs, an
 :class:`EffectsLog` written by the handler.
 """
 

@@ -1,7 +1,4 @@
-"""Test utilities. ``Sandbox`` runs an application's handlers against a temporary ledger and a manual clock.
-
-The recording receiver and the offline checker serve redrive's own tests and demos. Workers do not use this package.
-"""
+"""Test utilities. ``Sandbox`` runs an application's handlers against a temporary ledger and a manual clock."""
 
 lazy from redrive.testing.clock import Clock
 lazy from redrive.testing.inbox import SandboxReceiver

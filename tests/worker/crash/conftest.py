@@ -6,11 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from examples.demo.receiver import Receiver
 from tests.support.services.postgres import PostgresServer
 from tests.worker.crash.rig import Rig, receiver
 from tests.worker.crash.scenario import Scenario
-
-from redrive.testing.receiver import Receiver
 
 MAX_SCENARIOS = 300
 MakeRig = Callable[..., Rig]

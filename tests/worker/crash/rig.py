@@ -14,6 +14,7 @@ import psycopg
 from examples.demo.checker import CheckerReport, check
 from examples.demo.checker.evidence import read_lines
 from examples.demo.checker.rules import STATE_NAMES
+from examples.demo.receiver import Receiver
 from psycopg.rows import dict_row
 from tests.support.services import process_table, python
 from tests.support.waiting import DEADLINE_S, until
@@ -32,7 +33,6 @@ from redrive.domain.identity import to_text
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.postgres.connect import PostgresUrl
-from redrive.testing.receiver import Receiver
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 KILLED: Final = -signal.SIGKILL

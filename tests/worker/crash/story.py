@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
+from examples.demo.receiver import Receiver
 from tests.worker.crash.rig import KILLED, Rig, receiver
 from tests.worker.crash.scenario import CLOSE_IN_HANDLER, Scenario
 
 from redrive.process.failpoint import NAMES
-from redrive.testing.receiver import Receiver
 
 CONCURRENCY: Final = 3
 WEBHOOK, JOB = "webhook", "job"

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from examples.demo.receiver import Receiver
 from tests.worker.crash.atlas import FAILPOINT_DESCRIPTIONS, PAGE, render, structure
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig, NewLedger, databases
 from tests.worker.crash.rig import KILLED, Rig, receiver
@@ -13,7 +14,6 @@ from tests.worker.crash.scenario import Scenario
 from tests.worker.crash.story import JOB, RUNS, WEBHOOK, CrashRun, CrashRuns, run_all_crashes
 
 from redrive.process.failpoint import NAMES
-from redrive.testing.receiver import Receiver
 
 pytestmark = pytest.mark.critical
 

@@ -13,6 +13,7 @@ from typing import Any, Literal
 
 import psycopg
 import pytest
+from examples.demo.receiver import Receiver
 from tests.support.api_rig import ApiUser
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Fault, Proxy
@@ -33,7 +34,6 @@ from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerUnavailable, MaybeDone
 from redrive.ledger.base import Ledger
 from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost, translate
-from redrive.testing.receiver import Receiver
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 

@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from examples.demo.receiver import Receiver
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig, NewLedger
 from tests.worker.crash.rig import Process, Rig, receiver
 from tests.worker.crash.scenario import Scenario
-
-from redrive.testing.receiver import Receiver
 
 WORKERS = 2
 SEEDS, SEEDS_S, MIN_STORMS = 200, 180.0, 40

@@ -2,7 +2,7 @@
 
 Run it in a separate process, so that killing a worker cannot affect its log::
 
-    python -m redrive.testing.receiver --log seen.jsonl --script script.json --port-file port
+    cd examples/demo && python -m receiver --log seen.jsonl --script script.json --port-file port
 
 or start that process from Python::
 
@@ -42,10 +42,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Self, TypedDict
 
-from redrive.process.unix import IS_UNIX
-from redrive.testing.script import Answer, ResponseScript, Script
-from redrive.testing.wire import ReceiverConnection
-from redrive.webhooks.signing import SignatureInvalid, verify
+from redrive.receiver import SignatureInvalid, verify
+
+from .script import Answer, ResponseScript, Script
+from .wire import ReceiverConnection
 
 START_S: Final = 10.0
 STOP_S: Final = 10.0
@@ -194,7 +194,9 @@ class Receiver:
     ) -> None:
         ResponseScript(script or {})  # reject an invalid script before the receiver process starts
         self._temp_dir = tempfile.TemporaryDirectory(prefix="redrive-receiver-") if folder is None else None
-        self.folder = Path(self._temp_dir.name if folder is None and self._temp_dir is not None else folder or ".")
+        self.folder = Path(
+            self._temp_dir.name if folder is None and self._temp_dir is not None else folder or "."
+        ).absolute()
         self.folder.mkdir(parents=True, exist_ok=True)
         self.log = self.folder / "receiver.jsonl"
         self.host = host
@@ -216,15 +218,13 @@ class Receiver:
         script.write_text(json.dumps(self._script))
         port_file.unlink(missing_ok=True)
         names = [f"REDRIVE_RECEIVER_SECRET_{i}" for i in range(len(self._secrets))]
-        command = [sys.executable, "-m", "redrive.testing.receiver", "--until-eof", "--host", self.host]
+        command = [sys.executable, "-m", "receiver", "--until-eof", "--host", self.host]
         command += ["--log", str(self.log), "--script", str(script), "--port-file", str(port_file)]
         command += ["--port", str(self.port)]
         for name in names:
             command += ["--secret", f"env:{name}"]
         environ = os.environ | dict(zip(names, self._secrets, strict=True))
-        self._process = subprocess.Popen(  # noqa: S603 - our own interpreter and module
-            command, env=environ, stdin=subprocess.PIPE
-        )
+        self._process = subprocess.Popen(command, cwd=Path(__file__).parent.parent, env=environ, stdin=subprocess.PIPE)
         deadline = time.monotonic() + START_S
         while not port_file.exists():
             if self._process.poll() is not None or time.monotonic() > deadline:
@@ -305,7 +305,7 @@ def _truncate_partial_line(path: Path) -> Path:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the receiver from the command line."""
-    parser = argparse.ArgumentParser(prog="redrive.testing.receiver", description="log requests, then respond")
+    parser = argparse.ArgumentParser(prog="receiver", description="log requests, then respond")
     parser.add_argument("--log", type=Path, required=True, help="JSON Lines file to append requests to")
     parser.add_argument("--script", type=Path, required=True, help="JSON file of scripted responses")
     parser.add_argument("--port-file", type=Path, required=True, help="file to write the port to once listening")
@@ -314,8 +314,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--secret", action="append", default=[], metavar="env:NAME", help="signing secret; repeatable")
     parser.add_argument("--until-eof", action="store_true", help="stop when standard input ends")
     options = parser.parse_args(arguments)
-    if not IS_UNIX:
-        parser.error("this receiver is not supported on Windows; use WSL")
     secrets = []
     for ref in options.secret:
         value = os.environ.get(ref.removeprefix("env:")) if ref.startswith("env:") else None
@@ -340,7 +338,3 @@ def main(arguments: Sequence[str] | None = None) -> int:
             )
         )
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

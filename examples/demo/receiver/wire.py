@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from redrive.testing.script import Answer
+from .script import Answer
 
 MAX_HEAD: Final = 65_536
 MAX_BODY: Final = 64 * 1024 * 1024

@@ -1,4 +1,4 @@
-"""Validates and evaluates response scripts. See :mod:`redrive.testing.receiver` for the format."""
+"""Validates and evaluates response scripts. See the package's docstring for the format."""
 
 import hashlib
 from collections.abc import Mapping, Sequence

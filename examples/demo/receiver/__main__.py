@@ -1,0 +1,7 @@
+"""The receiver's process."""
+
+import sys
+
+from . import main
+
+sys.exit(main())
