@@ -202,9 +202,9 @@ def test_readme_runs_on_host(reader: Reader, name: str, tmp_path_factory: pytest
 @pytest.mark.slow
 @pytest.mark.promise("replay-tutorial")
 @pytest.mark.promise("readme-quickstart")
-def test_tutorial_recovers_only_the_failed_jobs_and_webhook(reader: Reader) -> None:
+def test_tutorial_runs_each_job_once_and_recovers_the_failed_webhook(reader: Reader) -> None:
     reader.follow(TUTORIAL.replace("8000", str(reader.port)))
-    assert reader.invoices() == [["1"], ["2", "3"], [], [], []]
+    assert reader.invoices() == [["1", "2"], [], [], []]
     assert "--allow-in-doubt" not in reader.outputs("redrive recover")[0]
     assert reader.status("POST", "/hooks") == 401
     reader.receiver.terminate()

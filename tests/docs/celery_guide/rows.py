@@ -1,4 +1,4 @@
-"""Links tests to the rows of docs/start/celery.md, and runs the workers that several of them need."""
+"""Links tests to the rows of docs/reference/celery.md, and runs the workers that several of them need."""
 
 import asyncio
 

@@ -10,7 +10,8 @@ from tests.support.pages import ROOT
 
 @pytest.mark.promise("celery-guide")
 def test_every_row_of_the_celery_guide_has_a_test():
-    cells = re.findall(r"^\| *(.+?) *\|", (ROOT / "docs/start/celery.md").read_text("utf-8"), re.MULTILINE)
+    section = (ROOT / "docs/reference/celery.md").read_text("utf-8").partition("## Port to native tasks")[2]
+    cells = re.findall(r"^\| *(.+?) *\|", section, re.MULTILINE)
     rows = [cell for cell in cells if cell not in ("Celery", "---")]
     tested = {
         cell

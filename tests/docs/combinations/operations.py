@@ -1,4 +1,4 @@
-"""The columns of the contract's tables: the calls that make up each operation."""
+"""The columns of the manual's tables of combinations: the calls that make up each operation."""
 
 from collections.abc import Callable
 from functools import partial

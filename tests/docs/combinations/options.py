@@ -1,4 +1,4 @@
-"""The rows of the contract's tables: how each option is set, and how its effect is observed.
+"""The rows of the manual's tables of combinations: how each option is set, and how its effect is observed.
 
 An observer never sees the operation or the expected result.
 """

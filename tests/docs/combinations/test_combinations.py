@@ -1,4 +1,4 @@
-"""Each cell of the contract's tables of combinations states the result that an application observes."""
+"""Each cell of the manual's tables of combinations states the result that an application observes."""
 
 import inspect
 import re
@@ -15,7 +15,7 @@ from redrive import InvalidInput, JobSpec, NotFound, Redrive
 from redrive.ledger.lifecycle import turns
 
 pytestmark = pytest.mark.promise("combinations")
-CONTRACT = Path(__file__).parents[3] / "docs/contract.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/coordination.md"
 NOT_OPTIONS = {
     *("self", "connection", "allow_unknown"),
     *("handler", "payload", "event_type", "content_type", "occurred_at", "version", "channels"),
@@ -42,7 +42,7 @@ QUICK_CELLS = {
 
 def read_tables():
     """Return the words of the legend, and each cell as (option, column, word)."""
-    section = CONTRACT.read_text().partition(". Combinations\n")[2].partition("\n## ")[0]
+    section = PAGE.read_text().partition("## Combinations\n")[2].partition("\n## ")[0]
     legend, *tables = (
         [[text.strip(" *") for text in line.strip("|").split("|")] for line in table.splitlines()]
         for table in re.findall(r"(?:^\|.*\n)+", section, re.MULTILINE)
@@ -87,7 +87,7 @@ def variants(name, column):
 def cases():
     if unknown := {name for cell in CELLS for name in cell[:2]} - {*OPTIONS, *OPERATIONS}:
         raise LookupError(
-            f"the tables of docs/contract.md name {', '.join(sorted(unknown))}: add an entry to OPTIONS in "
+            f"the tables of docs/reference/coordination.md name {', '.join(sorted(unknown))}: add an entry to OPTIONS in "
             "tests/docs/combinations/options.py, or to OPERATIONS in operations.py"
         )
     cells = ((name, "settings" if column in SETTINGS else column, word) for name, column, word in CELLS)

@@ -37,7 +37,7 @@ def _interval(raw: Any, name: str) -> int:
 
 
 OPTIONS: Final = {
-    "cron": Option(optional(string), "A [cron expression](jobs.md#cron-syntax)."),
+    "cron": Option(optional(string), "A [cron expression](schedules.md#cron-syntax)."),
     "every": Option(optional(_interval), 'A fixed interval, such as ``"15m"``.'),
     "timezone": Option(
         optional(string),
