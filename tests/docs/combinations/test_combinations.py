@@ -87,8 +87,8 @@ def variants(name, column):
 def cases():
     if unknown := {name for cell in CELLS for name in cell[:2]} - {*OPTIONS, *OPERATIONS}:
         raise LookupError(
-            f"the tables of docs/reference/coordination.md name {', '.join(sorted(unknown))}: add an entry to OPTIONS in "
-            "tests/docs/combinations/options.py, or to OPERATIONS in operations.py"
+            f"the tables of docs/reference/coordination.md name {', '.join(sorted(unknown))}: add an entry to "
+            "OPTIONS in tests/docs/combinations/options.py, or to OPERATIONS in operations.py"
         )
     cells = ((name, "settings" if column in SETTINGS else column, word) for name, column, word in CELLS)
     for name, column, word in dict.fromkeys(cells):
