@@ -15,6 +15,7 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.health.explanation import ExplanationInput, describe
 from redrive.ledger.queries import timeline
+from redrive.webhooks import switching
 
 RULED_OUT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)
 EARLY = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_4XX, status=425)
@@ -102,8 +103,8 @@ def test_warning_about_a_destination_disabled_by_http_410_says_how_many_deliveri
     app = Redrive("sqlite:///redrive.db")
     try:
         (destination,) = app.destinations.list()
-        app.destinations._disable_gone(destination.destination_id)
-        app.destinations._disable_gone(destination.destination_id)
+        switching.disable_gone(app.ledger, destination.destination_id)
+        switching.disable_gone(app.ledger, destination.destination_id)
     finally:
         app.close()
     (message,) = [record.getMessage() for record in caplog.records if record.name == "redrive.webhooks"]

@@ -15,6 +15,7 @@ from tests.support.reads_support import ledger_location
 from redrive import UNIQUE
 from redrive.domain.outcome import Category
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
+from redrive.webhooks import switching
 
 ONCE = full_policy(max_attempts=1, max_age=24 * HOUR)
 MOVED = replace(BUG, location="shop.py:41 in bill")
@@ -192,6 +193,6 @@ def test_later_410_or_deploy_does_not_change_a_dead_letters_history(rig):
     assert [timeline[-1].kind for timeline in before] == ["dead_letter"] * 2
 
     rig.desk.pass_time(HOUR)
-    rig.app.destinations._disable_gone(crm)
+    switching.disable_gone(rig.app.ledger, crm)
     rig.desk.change("DELETE FROM @idempotent_handler")
     assert [rig.app.operations.timeline(delivery) for delivery in (webhook, job)] == before

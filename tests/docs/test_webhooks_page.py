@@ -99,7 +99,7 @@ def test_documented_throttling_scope_matches_the_code() -> None:
                     "the whole destination" if blocks_destination(outcome) else "this delivery"
                 ), status
     assert len(used) == len(table)
-    overridden_table = OutcomeTable.build(overrides={"429": "unknown", "503": "unknown"})
+    overridden_table = OutcomeTable(overrides={"429": "unknown", "503": "unknown"})
     assert not any(
         blocks_destination(overridden_table.classify(Response(status, ((b"retry-after", b"5"),)), 0))
         for status in (429, 503)
@@ -114,7 +114,7 @@ def test_documented_request_headers_match_the_code() -> None:
 
 @pytest.mark.promise("webhooks-page-true")
 def test_documented_http_status_overrides_and_duplicate_response_handling_match_the_code() -> None:
-    table = OutcomeTable.build("200-204", 208, {"404": "retryable", "410": "retryable", "4xx": "unknown"})
+    table = OutcomeTable("200-204", 208, {"404": "retryable", "410": "retryable", "4xx": "unknown"})
     assert kind_and_category(table.classify(Response(226), 0)) == ("unknown", "bad_response")
     assert kind_and_category(table.classify(Response(208), 0)) == ("delivered", "receiver_duplicate")
     assert kind_and_category(table.classify(Response(404), 0))[0] == "retryable", "the narrower of two wins"
@@ -123,7 +123,7 @@ def test_documented_http_status_overrides_and_duplicate_response_handling_match_
     duplicate_response = Response(200, ((b"webhook-duplicate", b"true"),))
     assert kind_and_category(TABLE.classify(duplicate_response, 0)) == ("delivered", "receiver_duplicate")
     with pytest.raises(InvalidInput):
-        OutcomeTable.build(overrides={"4xx": "deferred"})
+        OutcomeTable(overrides={"4xx": "deferred"})
 
 
 @pytest.mark.promise("webhooks-page-true")

@@ -9,6 +9,7 @@ from tests.support.endpoints_rig import concurrently
 from redrive import Conflict, DestinationSettings, EndpointTemplate
 from redrive.endpoints import upkeep
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.webhooks import switching
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-health")]
@@ -33,9 +34,7 @@ def respond(saas, *statuses):
 
 
 def check_destinations(saas, after_s):
-    AutoDisabler(
-        saas.app.ledger, saas.app.destinations, saas.app._publish_system_event, after_us=after_s * 10**6
-    ).run_once()
+    AutoDisabler(saas.app.ledger, saas.app._publish_system_event, after_us=after_s * 10**6).run_once()
 
 
 def add_destination(saas, name, **settings):
@@ -96,7 +95,7 @@ def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     saas.app.configure_webhooks(endpoint_template=EndpointTemplate(notify=notice))
     endpoints = [saas.acme.create(saas.hooks.url("/acme").replace("//", "//user:password@")) for _ in range(5)]
     for endpoint in endpoints:
-        saas.app.destinations._disable_gone(endpoint.id)
+        switching.disable_gone(saas.app.ledger, endpoint.id)
     handlers = [saas.app._handlers, {}] * 2  # a relay may lack the handler
     results = concurrently(*(partial(upkeep.maintain, saas.app.ledger, known, threading.Event()) for known in handlers))
     assert set(results) <= {True, False}

@@ -8,6 +8,7 @@ from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy, JobSpec, RedriveError
 from redrive.ledger.statements import reason_expressions, sql
+from redrive.webhooks import switching
 
 pytestmark = pytest.mark.slow
 BY_CUSTOMER = "disabled through the endpoints API"
@@ -98,7 +99,7 @@ def test_customer_cannot_reverse_an_operators_disable_whatever_its_reason(rig, e
 def test_reworded_disable_reasons_keep_their_meaning(rig, endpoint, monkeypatch):
     monkeypatch.setattr("redrive.webhooks.destinations.GONE", "reworded")
     monkeypatch.setattr("redrive.endpoints.service.DISABLED_MANUALLY", "reworded too")
-    rig.app.destinations._disable_gone(endpoint)
+    switching.disable_gone(rig.app.ledger, endpoint)
     assert disabled_reason(rig, endpoint) == "gone"
     assert rig.app.ledger.read_sync(lambda tx: tx.rows(sql("destination_gone"), (endpoint, 0, 2**62)))[0][0]
     rig.app.endpoints("acme").disable(endpoint, actor=CUSTOMER)

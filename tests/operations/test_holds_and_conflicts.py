@@ -72,7 +72,7 @@ def test_reconcile_puts_the_remaining_deliveries_on_hold_after_disabling_a_desti
             app.publish("t.x", {}, event_id=n)
         stop = threading.Event()
         stop.set()
-        app.destinations._disable_automatically(destination.destination_id, "it fails", stop=stop)
+        switching.disable_automatically(app.ledger, destination.destination_id, "it fails", stop=stop)
         assert count_held(app) == 10
         assert app.destinations._reconcile() == 25
 

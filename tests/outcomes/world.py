@@ -36,7 +36,7 @@ class Receivers:
     async def _send(self, request):
         if request.on_send:
             request.on_send()
-        head, _, body = request.wire().partition(b"\r\n\r\n")
+        head, _, body = request.wire.partition(b"\r\n\r\n")
         return await self._receivers[head.split()[1]](body, request.timeouts.first_byte)
 
     async def _receive_notice(self, body, timeout_s):

@@ -4,10 +4,12 @@ import asyncio
 import socket
 from collections.abc import Iterable
 
+from tests.support.sender_rig import build_request
+
 from redrive.webhooks.observation import Observation
 from redrive.webhooks.sender.pool import Pools
 from redrive.webhooks.sender.protocol import SenderConnection
-from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Request
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress
 
 
 def allow(address: IPAddress) -> str | None:
@@ -54,7 +56,7 @@ class Rig:
         self.connection = SenderConnection(self.pools, self.pool, self.ends[0], secure=False)
         self.connection.has_slot = True
         self.connection.connection_made(self.transport)
-        self.request = Request(ENDPOINT, b"/", [], b"{}", **limits)
+        self.request = build_request(ENDPOINT, b"/", [], b"{}", **limits)
 
     def start(self) -> asyncio.Future[Observation]:
         return self.connection.exchange(self.request, 0.0, 1e9)

@@ -2,7 +2,8 @@
 
 import asyncio
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,15 @@ from tests.support.waiting import until_async
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender.pool import DEADLINE_CHECK_INTERVAL_S
-from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
+from redrive.webhooks.sender.request import (
+    HttpEndpoint,
+    IPAddress,
+    PreparedRequest,
+    Proxy,
+    RequestTemplate,
+    Timeouts,
+    Tls,
+)
 from redrive.webhooks.sender.sender import Sender
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
@@ -118,12 +127,27 @@ def endpoint(port: int, host: str = "127.0.0.1", **options: Any) -> HttpEndpoint
     return HttpEndpoint(options.pop("scheme", "http"), host, port, guard=options.pop("guard", allow), **options)
 
 
-def request(destination: HttpEndpoint, body: bytes = BODY, **options: Any) -> Request:
+def build_request(
+    endpoint: HttpEndpoint,
+    target: bytes,
+    headers: Sequence[tuple[bytes, bytes]],
+    body: bytes,
+    timeouts: Timeouts | None = None,
+    on_send: Callable[[], None] | None = None,
+    on_head: Callable[[], None] | None = None,
+    **options: Any,
+) -> PreparedRequest:
+    """Build one request. Those for one endpoint count as one destination's."""
+    template = RequestTemplate(endpoint, target, (), headers, timeouts or Timeouts(), **options)
+    return replace(template.request((), body, on_send, on_head), destination=endpoint)
+
+
+def request(destination: HttpEndpoint, body: bytes = BODY, **options: Any) -> PreparedRequest:
     headers = options.pop("headers", [(b"Content-Type", b"application/json"), (b"webhook-id", b"dlv_1")])
-    return Request(destination, options.pop("target", b"/hook?x=1"), headers, body, **options)
+    return build_request(destination, options.pop("target", b"/hook?x=1"), headers, body, **options)
 
 
-async def send_once(http_request: Request, **options: Any) -> Observation:
+async def send_once(http_request: PreparedRequest, **options: Any) -> Observation:
     """Send one request with a sender of its own, and see that it leaves nothing open."""
     sender = Sender(**options)
     try:
@@ -171,7 +195,6 @@ __all__ = [
     "HttpEndpoint",
     "Phase",
     "Proxy",
-    "Request",
     "Response",
     "Run",
     "Sender",

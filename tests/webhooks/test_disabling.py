@@ -38,6 +38,7 @@ from redrive.domain.units import HOUR
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import RedriveError, TooMuchWaiting
 from redrive.ledger.limits import limit_scopes
+from redrive.webhooks import switching
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 from redrive.worker.settings import WorkerSettings
 
@@ -80,7 +81,7 @@ def history(app: Redrive, gate: Gate) -> list[str]:
 
 
 def run_disabling(app: Redrive, after_us: int | None = None) -> None:
-    AutoDisabler(app.ledger, app.destinations, app._publish_system_event, after_us=after_us).run_once()
+    AutoDisabler(app.ledger, app._publish_system_event, after_us=after_us).run_once()
 
 
 def work(app: Redrive, clock: ManualClock, after_s: float = 0) -> None:
@@ -404,7 +405,7 @@ def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
             app._publish_system_event(*args)
             raise Crashed("after the event, before the mark")
 
-        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
+        AutoDisabler(app.ledger, publish, after_us=None).run_once()
         assert execute(url, "SELECT announced_at FROM {s}destination WHERE enabled = 0") == [(None,)]
         run_disabling(app)
         ((announced, disabled),) = execute(
@@ -448,7 +449,7 @@ def test_disabled_destination_is_probed_even_if_publishing_the_disabled_event_fa
             raise Crashed("before the event")
 
         execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
-        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
+        AutoDisabler(app.ledger, publish, after_us=None).run_once()
         assert history(app, Gate(GateKind.DESTINATION, destination.destination_id)) == ["disabled", "probed"]
 
 
@@ -655,12 +656,12 @@ def test_destinations_that_cannot_be_announced_do_not_prevent_other_probes(
     with app_with_receiver(url, lambda request, number: 410) as (app, receiver):
         for name in ("a", "b"):
             added = app.destinations.add(name, unsigned_settings(receiver, f"/{name}", event_types=("order.**",)))
-            app.destinations._disable_gone(added.destination_id, 3_600_000_000)
+            switching.disable_gone(app.ledger, added.destination_id, 3_600_000_000)
         execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
 
         def publish(*args: Any) -> None:
             raise Crashed("before the event")
 
         for _ in range(2):
-            AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()
+            AutoDisabler(app.ledger, publish, after_us=None).run_once()
         assert execute(url, "SELECT count(*) FROM {s}destination WHERE probe_at > 1") == [(2,)]

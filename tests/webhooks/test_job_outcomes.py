@@ -31,7 +31,7 @@ FUNCTIONS = {10: "send", 11: "render"}
 
 
 def classify(body, status=500, **rules):
-    return classify_job(OutcomeTable.build(**rules), Response(status, (), body, False), 0)
+    return classify_job(OutcomeTable(**rules), Response(status, (), body, False), 0)
 
 
 def report(outcome="error", **error):

@@ -152,7 +152,7 @@ def test_only_changed_destinations_and_schemas_are_compiled_again(registry: Regi
     destinations.set_schema("order.paid", None)
     registry.now += CACHE_TTL_S
     assert registry.load(ids) == after
-    assert "order.paid" not in registry.cache.loaded_schemas()
+    assert registry.cache.loaded_schemas().check("order.paid", b"not json") is None
 
 
 def test_destination_cache_detects_a_change_that_bumps_the_revision_but_not_updated_at(registry: Registry) -> None:

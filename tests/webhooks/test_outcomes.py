@@ -7,10 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.redaction import redact
 from redrive.domain.units import TEN_YEARS
 from redrive.errors import InvalidInput
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
-from redrive.webhooks.outcomes import MAX_EXCERPT, OutcomeTable, excerpt
+from redrive.webhooks.outcomes import OutcomeTable
 
 NOW_US = 1_787_277_600_000_000  # 2026-08-21T02:00:00Z
 TABLE = OutcomeTable()
@@ -103,12 +104,12 @@ def test_transport_failures_before_the_request_was_sent_are_retryable(phase: Pha
 
 @pytest.mark.promise("outcome-table")
 def test_certificate_errors_can_be_configured_as_retryable() -> None:
-    table = OutcomeTable.build(certificate="retryable")
+    table = OutcomeTable(certificate="retryable")
     outcome = table.classify(TransportFailure(Phase.TLS, Fault.CERTIFICATE, False), NOW_US)
     assert (outcome.kind, outcome.category) == (R, Category.TLS)
     for invalid_kind in ("unknown", "delivered", "no", ""):
         with pytest.raises(InvalidInput):
-            OutcomeTable.build(certificate=invalid_kind)
+            OutcomeTable(certificate=invalid_kind)
 
 
 @pytest.mark.parametrize("status", range(200, 600))
@@ -167,7 +168,7 @@ def test_duplicate_header_with_a_value_other_than_true_is_ignored(value: bytes) 
 
 @pytest.mark.promise("receiver-duplicate")
 def test_destination_can_configure_its_own_duplicate_header_and_status() -> None:
-    table = OutcomeTable.build(duplicate_status=409, duplicate_header="X-Seen")
+    table = OutcomeTable(duplicate_status=409, duplicate_header="X-Seen")
     for duplicate_response in (response(409), response(201, (b"x-seen", b"true"))):
         outcome = table.classify(duplicate_response, NOW_US)
         assert (outcome.kind, outcome.category, outcome.flags) == (
@@ -183,20 +184,18 @@ def test_destination_can_configure_its_own_duplicate_header_and_status() -> None
 
 @pytest.mark.promise("acknowledgement-per-destination")
 def test_destination_can_configure_which_statuses_mean_success() -> None:
-    table = OutcomeTable.build(acknowledge="202, 304,400-401")
+    table = OutcomeTable(acknowledge="202, 304,400-401")
     for status in (202, 304, 400, 401):
         assert table.classify(response(status), NOW_US).kind is D
     # A success that this destination does not acknowledge with proves nothing, either way.
     assert table.classify(response(200), NOW_US) == Outcome(U, Category.BAD_RESPONSE, status=200)
     assert table.classify(response(402), NOW_US).kind is P
-    assert OutcomeTable.build(acknowledge=[200, "4xx"]).classify(response(410), NOW_US) == Outcome(
-        D, Category.OK, status=410
-    )
+    assert OutcomeTable(acknowledge=[200, "4xx"]).classify(response(410), NOW_US) == Outcome(D, Category.OK, status=410)
 
 
 @pytest.mark.promise("acknowledgement-per-destination")
 def test_status_overrides_take_precedence_over_default_outcomes() -> None:
-    table = OutcomeTable.build(
+    table = OutcomeTable(
         overrides={
             "4xx": "retryable",
             "400-401": "permanent",
@@ -223,7 +222,7 @@ def test_status_overrides_take_precedence_over_default_outcomes() -> None:
         outcome = table.classify(response(status), NOW_US)
         assert (outcome.kind, outcome.category, outcome.disable_destination) == (kind, category, False), status
     # Naming 410 at all, even as what it is, keeps the destination enabled.
-    assert not OutcomeTable.build(overrides={410: "permanent"}).classify(response(410), 0).disable_destination
+    assert not OutcomeTable(overrides={410: "permanent"}).classify(response(410), 0).disable_destination
 
 
 @pytest.mark.promise("deferred-engine-only")
@@ -261,7 +260,7 @@ def test_status_overrides_take_precedence_over_default_outcomes() -> None:
 )
 def test_invalid_status_mapping_is_rejected(bad: dict[str, object]) -> None:
     with pytest.raises(InvalidInput) as caught:
-        OutcomeTable.build(**bad)  # type: ignore[arg-type]
+        OutcomeTable(**bad)  # type: ignore[arg-type]
     assert caught.value.param is not None
 
 
@@ -270,12 +269,11 @@ def test_status_mapping_is_unaffected_by_later_changes_to_its_overrides_dict() -
     table = OutcomeTable(overrides=overrides)
     overrides[404] = P
     assert table.classify(response(404), NOW_US).kind is R
-    assert table == OutcomeTable(overrides={404: R})
 
 
 kinds = st.sampled_from(["delivered", "retryable", "permanent", "unknown"])
 tables = st.builds(
-    OutcomeTable.build,
+    OutcomeTable,
     acknowledge=st.lists(st.integers(200, 599), min_size=1, max_size=4),
     overrides=st.dictionaries(st.integers(200, 599), kinds, max_size=8),
     certificate=st.sampled_from(["permanent", "retryable"]),
@@ -287,7 +285,7 @@ header_pairs = st.lists(
 
 
 @pytest.mark.promise("outcome-total")
-@given(tables, st.integers(-5, 1100), header_pairs, st.binary(max_size=80), st.booleans(), st.integers(0, 50))
+@given(tables, st.integers(-5, 1100), header_pairs, st.binary(max_size=80), st.booleans())
 @pytest.mark.full
 def test_every_response_gets_a_valid_outcome(
     table: OutcomeTable,
@@ -295,13 +293,12 @@ def test_every_response_gets_a_valid_outcome(
     headers: list[tuple[bytes, bytes]],
     body: bytes,
     truncated: bool,
-    cap: int,
 ) -> None:
-    outcome = table.classify(Response(status, tuple(headers), body, truncated), NOW_US, cap)
+    outcome = table.classify(Response(status, tuple(headers), body, truncated), NOW_US)
     assert outcome.kind in (D, R, P, U)
     assert outcome.status == status
     assert outcome.retry_after_us is None or (outcome.kind in (R, U) and 0 <= outcome.retry_after_us <= TEN_YEARS)
-    assert outcome.excerpt is None or (0 < len(outcome.excerpt) <= cap and outcome.kind is not D)
+    assert outcome.excerpt is None
     if status in table.overrides:
         assert outcome.kind is table.overrides[status]
         assert not outcome.disable_destination
@@ -320,15 +317,6 @@ def test_transport_failure_has_an_unknown_outcome_only_if_the_request_was_sent(
     else:
         assert outcome.kind in (R, P, OutcomeKind.DEFERRED)
         assert outcome.kind is not OutcomeKind.DEFERRED or fault is Fault.OURS
-
-
-@pytest.mark.promise("bodies-not-stored")
-def test_response_body_excerpt_is_kept_only_for_failures_and_only_when_enabled() -> None:
-    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US).excerpt is None
-    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 100).excerpt == "out of cheese"
-    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 6).excerpt == "out of"
-    assert TABLE.classify(response(200, body=b"thanks"), NOW_US, 100).excerpt is None
-    assert TABLE.classify(response(500), NOW_US, 100).excerpt is None
 
 
 @pytest.mark.promise("bodies-not-stored")
@@ -352,28 +340,28 @@ def test_response_body_excerpt_is_kept_only_for_failures_and_only_when_enabled()
     ],
 )
 def test_response_excerpts_are_redacted(body: bytes, secret: str) -> None:
-    text = excerpt(body, 200)
+    text = redact(body, 200)
     assert text is not None
     assert secret not in text
     assert "***" in text
 
 
 def test_excerpts_are_bounded_and_printable() -> None:
-    assert excerpt(b"a\x00b\x1b[31mc\r\nd\xff\xe2\x80\xae", 100) == "a b [31mc d\ufffd"
-    assert len(excerpt(b"word " * 100_000, 10**9) or "") <= MAX_EXCERPT
-    assert excerpt(b"", 10) is None
-    assert excerpt(b" \n ", 10) is None
+    assert redact(b"a\x00b\x1b[31mc\r\nd\xff\xe2\x80\xae", 100) == "a b [31mc d\ufffd"
+    assert len(redact(b"word " * 100_000, 1000) or "") <= 1000
+    assert redact(b"", 10) is None
+    assert redact(b" \n ", 10) is None
 
 
 def test_excerpt_does_not_leak_an_address_split_by_truncation() -> None:
     # One opaque run becomes three characters, and the address after it loses its @ to the cut.
     for run in range(1030, 1064):
         body = b"z" * run + b" bobbuilder@example.com and more text " * 3
-        assert "bob" not in (excerpt(body, 10) or "")
+        assert "bob" not in (redact(body, 10) or "")
 
 
 @pytest.mark.slow
 @given(st.binary(max_size=400), st.integers(1, 100))
 def test_response_excerpt_never_raises_on_arbitrary_bodies(body: bytes, cap: int) -> None:
-    text = excerpt(body, cap)
+    text = redact(body, cap)
     assert text is None or 0 < len(text) <= cap

@@ -12,6 +12,7 @@ import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.endpoints_rig import add_internal
 from tests.support.scripted_server import ReadRequest, ScriptedServer, Send, Tunnel
+from tests.support.sender_rig import build_request
 from tests.support.services.nginx import _write_certificate
 
 from redrive import AddressPolicy, DestinationSettings
@@ -20,7 +21,7 @@ from redrive.errors import LedgerUnavailable, Unauthenticated
 from redrive.webhooks.endpoint_addresses import InternalHosts
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import dial
-from redrive.webhooks.sender.request import HttpEndpoint, Proxy, Request
+from redrive.webhooks.sender.request import HttpEndpoint, Proxy
 from redrive.webhooks.sender.resolver import SystemResolver
 from redrive.webhooks.sender.sender import Sender
 
@@ -252,7 +253,7 @@ def test_connecting_by_name_keeps_the_ssrf_checks(host, addresses, is_requested)
         excluded = InternalHosts(frozenset({"jobs.example"}), exempt=frozenset({ip_address("127.0.0.1")}))
         sender = Sender(resolver=SystemResolver(getaddrinfo=lookup))
         endpoint = HttpEndpoint("http", host, proxy.port, guard, proxy=proxy, excluded=excluded)
-        await sender.send(Request(endpoint, b"/", [], b""))
+        await sender.send(build_request(endpoint, b"/", [], b""))
         await sender.close()
 
     with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 403 No\r\n\r\n")]) as server:

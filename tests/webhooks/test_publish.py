@@ -28,6 +28,7 @@ from tests.support.waiting import until_async
 
 from redrive import UNIQUE, Conflict, InvalidInput
 from redrive.errors import ForbiddenAddress, NotFound, PayloadInvalid, PayloadTooLarge
+from redrive.webhooks import switching
 from redrive.webhooks.compiled import CACHE_TTL_S
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
@@ -320,7 +321,7 @@ def test_delivery_to_an_automatically_disabled_destination_expires(tmp_path: Pat
     clock = ManualClock()
     with rig(tmp_path, clock=clock) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, "/a"))
-        app.destinations._disable_gone(destination.destination_id, probe_us=30 * 86_400 * 10**6)
+        switching.disable_gone(app.ledger, destination.destination_id, probe_us=30 * 86_400 * 10**6)
         app.publish("order.paid", 1, event_id=1)
         clock.advance(4 * 86_400)
 

@@ -82,8 +82,7 @@ def test_schema_validation_reports_the_path_and_rule_that_a_payload_violates(
 
 def test_event_types_without_a_schema_are_not_checked(schemas: Schemas) -> None:
     assert schemas.check("order.lost", b"\xff not json") is None
-    assert "order.paid" in schemas
-    assert "order.lost" not in schemas
+    assert schemas.check("order.paid", b"\xff not json") == "$: not JSON"
 
 
 def test_boolean_schemas_accept_or_reject_every_payload(schemas: Schemas) -> None:
@@ -185,7 +184,7 @@ def test_invalid_schema_is_rejected_and_the_previous_one_is_kept(schemas: Schema
 )
 def test_valid_schema_is_accepted_at_registration(schemas: Schemas, schema: Any) -> None:
     schemas.register("x", schema)
-    assert "x" in schemas
+    assert schemas.check("x", b"not json") == "$: not JSON"
 
 
 def test_schema_cannot_be_registered_for_a_wildcard_event_type(schemas: Schemas) -> None:

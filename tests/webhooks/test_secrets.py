@@ -5,6 +5,7 @@ import logging
 import os
 import pickle
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -111,11 +112,12 @@ def test_secret_is_masked_in_logs_and_cannot_be_copied_or_pickled(caplog: pytest
 
 def test_env_secret_resolves_unless_it_is_missing_empty_or_too_large() -> None:
     ref = parse_ref("env:ACME")
-    assert resolve(ref, {"ACME": "s"}).reveal() == b"s"
-    assert resolve(ref, {"ACME": "ü\n"}).reveal() == b"\xc3\xbc"
+    for text, expected in (("s", b"s"), ("ü\n", b"\xc3\xbc")):
+        with patch.dict(os.environ, ACME=text):
+            assert resolve(ref).reveal() == expected
     for environ in ({}, {"ACME": ""}, {"ACME": "x" * (MAX_SECRET_BYTES + 1)}):
-        with pytest.raises(SecretUnavailable) as caught:
-            resolve(ref, environ)
+        with patch.dict(os.environ, environ), pytest.raises(SecretUnavailable) as caught:
+            resolve(ref)
         assert "env:ACME" in str(caught.value)
         assert "xx" not in str(caught.value)
 
@@ -183,7 +185,7 @@ def test_secret_cache_rereads_after_its_ttl_and_reuses_the_object_if_unchanged(
     path = tmp_path / "secret"
     path.write_bytes(b"one")
     ref = SecretRef("file", str(path))
-    cache = SecretCache(ttl_s=1.0, clock=lambda: now[0])
+    cache = SecretCache(clock=lambda: now[0])
     first = cache.resolve(ref)
     now[0] = 5.0
     assert cache.resolve(ref) is first
@@ -203,7 +205,8 @@ def test_secret_cache_rereads_after_its_ttl_and_reuses_the_object_if_unchanged(
 
 
 def test_secret_cache_size_is_bounded() -> None:
-    cache = SecretCache(clock=lambda: 0.0, environ={f"V{i}": "x" for i in range(5000)})
-    for i in range(5000):
-        cache.resolve(SecretRef("env", f"V{i}"))
+    cache = SecretCache(clock=lambda: 0.0)
+    with patch.dict(os.environ, {f"V{i}": "x" for i in range(5000)}):
+        for i in range(5000):
+            cache.resolve(SecretRef("env", f"V{i}"))
     assert len(cache._held) <= 4096

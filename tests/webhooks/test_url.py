@@ -1,7 +1,6 @@
 """URLs are parsed once and strictly, and a refused one is never repeated."""
 
 import ipaddress
-import socket
 from urllib.parse import urlsplit
 
 import pytest
@@ -9,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.url import MAX_URL, inet_aton, looks_numeric, parse_url
+from redrive.webhooks.sender.resolver import literal_address
+from redrive.webhooks.url import MAX_URL, looks_numeric, parse_url
 
 
 @pytest.mark.promise("guard-url-parsing")
@@ -306,20 +306,7 @@ def test_accepted_urls_parse_the_same_as_in_urlsplit(text: str) -> None:
     ],
 )
 def test_legacy_ipv4_notations_are_parsed(text: str, expected: str | None) -> None:
-    address = inet_aton(text)
-    assert (None if address is None else str(address)) == expected
-
-
-@pytest.mark.slow
-@pytest.mark.promise("guard-url-parsing")
-@given(st.from_regex(r"(0x|0)?[0-9a-f]{1,11}(\.(0x|0)?[0-9a-f]{1,9}){0,4}", fullmatch=True))
-def test_inet_aton_agrees_with_the_c_library(text: str) -> None:
-    try:
-        expected: str | None = socket.inet_ntoa(socket.inet_aton(text))
-    except OSError:
-        expected = None
-    address = inet_aton(text)
-    assert (None if address is None else str(address)) == expected
+    assert literal_address(text) == expected
 
 
 @pytest.mark.parametrize("host", ["1", "a.1", "a.0x", "a.0x1f", "1.2.3.4", "127.1", "x.0177", "x.09", "1."])

@@ -26,7 +26,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender.request import HttpEndpoint, Request, Timeouts
+from redrive.webhooks.sender.request import HttpEndpoint, RequestTemplate, Timeouts
 from redrive.webhooks.sender.sender import Sender
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
@@ -157,8 +157,9 @@ async def _post(webhook: AlertWebhook, lease: Lease) -> NoticeResponse:
     endpoint = HttpEndpoint(url.scheme, url.host, url.port, lambda address: None, proxy=proxy, local_names=True)
     headers = [(b"Content-Type", b"application/json"), (b"webhook-id", to_text("dlv", lease.delivery_id).encode())]
     body = json.dumps(slack_message(json.loads(lease.payload))).encode() if webhook.is_slack else lease.payload
+    template = RequestTemplate(endpoint, url.target, (), headers, _HTTP_TIMEOUTS, fresh=True)
     try:
-        observation = await sender.send(Request(endpoint, url.target, headers, body, _HTTP_TIMEOUTS, fresh=True))
+        observation = await sender.send(template.request((), body))
     finally:
         await sender.close(grace_s=0.2)
     outcome = OutcomeTable().classify(observation, lease.started_at)

@@ -7,6 +7,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Flag
 from redrive.rehearsal.report import Inconclusive, RehearsalReport, RehearsalResult, RehearsalStatus, evaluate, require
 from redrive.webhooks import probe
+from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Response
 lazy from redrive.runtime.internals import AppInternals
@@ -22,16 +23,9 @@ def send_twice(
     def send(attempt: int) -> str:
         request = lease._replace(attempt=attempt, fence=attempt)
         reason = f"deduplication rehearsal, request {attempt} of 2"
-        probe_result = probe.test(
-            app.ledger,
-            app.address_policy,
-            destination,
-            actor,
-            reason,
-            request,
-            AppInternals(app).signing,
-            app.endpoint_address_policy,
-        )
+        signing, endpoint_policy = AppInternals(app).signing, app.endpoint_address_policy
+        catalog = DestinationCache(app.ledger, app.address_policy, signing=signing, endpoint_policy=endpoint_policy)
+        probe_result = probe.test(catalog, destination, actor, reason, request)
         responses.append(probe_result)
         outcome = probe_result.outcome
         return (

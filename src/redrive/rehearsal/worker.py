@@ -69,7 +69,7 @@ async def work(launch: WorkerLaunch) -> None:
                 MaintenanceTask("sending tickets", _STEP_S, relay.step),
             ]
         catalog = DestinationCache(ledger, address_policy(launch.receiver_port))
-        handler = WebhookHandler(catalog, sender, {}, _ignore_gone, envelope_version=ENVELOPE_VERSION)
+        handler = WebhookHandler(catalog, sender, {}, envelope_version=ENVELOPE_VERSION)
         worker = Worker(
             ledger,
             mechanism,
@@ -87,10 +87,6 @@ async def work(launch: WorkerLaunch) -> None:
 
 def _wait_for_eof() -> None:
     os.read(sys.stdin.fileno(), 1)  # a buffered read would hold a lock that the interpreter needs to exit
-
-
-async def _ignore_gone(destination_id: str) -> None:
-    """Do nothing: the rehearsal's receiver never responds with 410 Gone."""
 
 
 def main() -> None:

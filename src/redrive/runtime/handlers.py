@@ -12,8 +12,8 @@ from redrive.ledger.opening import is_postgres
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import open_files
 from redrive.runtime.isolated_jobs import isolated_handlers
-from redrive.runtime.periodic import create_auto_disabler
 from redrive.runtime.task_defaults import stores_error_messages
+from redrive.webhooks import switching
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender.sender import Sender
@@ -83,14 +83,14 @@ async def _open_sender(settings: WorkerSettings, webhook_slots: int) -> AsyncIte
 
 def _webhook_handler(app: AppInternals, destination_cache: DestinationCache, sender: Sender) -> WebhookHandler:
     """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
-    breaker_rules, auto_disabler = app.worker_settings.breaker, create_auto_disabler(app)
+    breaker_rules = app.worker_settings.breaker
 
     async def on_gone(destination_id: str) -> None:
-        await to_daemon_thread(app.destinations._disable_gone, destination_id, breaker_rules.probe_us)
+        await to_daemon_thread(switching.disable_gone, app.ledger, destination_id, breaker_rules.probe_us)
         destination_cache.invalidate()
 
     async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
-        await to_daemon_thread(auto_disabler.record_probe, destination_id, seq, delivered=delivered)
+        await to_daemon_thread(switching.record_probe, app.ledger, destination_id, seq, delivered=delivered)
         destination_cache.invalidate()
 
     # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.

@@ -234,9 +234,7 @@ def create_auto_disabler(app: AppInternals) -> AutoDisabler:
     """Create the object that disables and probes the application's failing destinations."""
     rules = app.worker_settings.breaker
     after_us = rules.disable_us if rules.enabled else None
-    return AutoDisabler(
-        app.ledger, app.destinations, app.publish_system_event, after_us=after_us, probe_us=rules.probe_us
-    )
+    return AutoDisabler(app.ledger, app.publish_system_event, after_us=after_us, probe_us=rules.probe_us)
 
 
 def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:

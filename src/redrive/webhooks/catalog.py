@@ -94,17 +94,15 @@ class FanOut:
         ]
 
 
+@dataclass(slots=True)
 class _CacheEntry:
-    """A destination's record, which is None if the ID does not exist, and the last revision at which it was read."""
+    """A destination's record, and the last revision at which it was read."""
 
-    __slots__ = ("compiled", "record", "revision")
-
-    def __init__(self, record: DestinationRecord | None, revision: int) -> None:
-        self.record = record
-        """None if no destination has this ID."""
-        self.revision = revision
-        """The version of the destination registry at which the record was last read."""
-        self.compiled: CompiledDestination | None = None
+    record: DestinationRecord | None
+    """None if no destination has this ID."""
+    revision: int
+    """The version of the destination registry at which the record was last read."""
+    compiled: CompiledDestination | None = None
 
 
 class _RegistryState(NamedTuple):
@@ -147,8 +145,8 @@ class DestinationCache:
     ) -> None:
         self.signing = signing or SigningConfig()
         self.ledger = ledger
-        self._address_policy = guard
-        self._endpoint_addresses = EndpointAddresses(endpoint_policy)
+        self.address_policy = guard
+        self.endpoint_addresses = EndpointAddresses(endpoint_policy)
         self._clock = clock
         self._limit = limit
         self._secrets = SecretCache()
@@ -233,9 +231,9 @@ class DestinationCache:
     def _compile(self, entry: _CacheEntry) -> CompiledDestination | None:
         """Compile an entry on first use, so that unreadable settings fail only their own destination's deliveries."""
         if entry.compiled is None and entry.record is not None:
-            policy, excluded = self._address_policy, None
+            policy, excluded = self.address_policy, None
             if entry.record.is_endpoint:
-                rules, port = self._endpoint_addresses, parse_url(entry.record.row.url).port
+                rules, port = self.endpoint_addresses, parse_url(entry.record.row.url).port
                 policy, excluded = rules.policy, rules.internal_hosts(self._state.internal_origins, port)
             entry.compiled = CompiledDestination(
                 entry.record.parse(),
@@ -297,7 +295,7 @@ class DestinationCache:
             destination_id: None if (entry := self._entries.get(destination_id)) is None else entry.revision
             for destination_id in destination_ids
         }
-        return partial(_read_registry, self._endpoint_addresses, self._state, revisions)
+        return partial(_read_registry, self.endpoint_addresses, self._state, revisions)
 
     def _apply(
         self, update: _RegistryUpdate, destination_ids: Collection[str], started_at: float

@@ -1,7 +1,6 @@
 """A destination prepared for sending: its parsed URL, request template and signer."""
 
 import time
-from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache
 from math import inf
@@ -58,7 +57,6 @@ class CompiledDestination:
         destination: Destination,
         guard: AddressPolicy,
         secrets: SecretCache,
-        clock: Callable[[], float] = time.monotonic,
         *,
         stored: StoredSecrets | None = None,
         excluded: ExcludedHosts | None = None,
@@ -78,7 +76,6 @@ class CompiledDestination:
         self._excluded = excluded
         self._proxy_config = proxy or ProxyConfig()
         self._secrets = secrets
-        self._clock = clock
         target = parse_url(settings.url)
         self._address_policy = (
             guard._for_service(target.port) if destination.service else settings.address_policy(guard)
@@ -116,7 +113,7 @@ class CompiledDestination:
 
         Secrets that can change are rechecked every :data:`CACHE_TTL_S` seconds. Both objects are reused until one does.
         """
-        now = self._clock()
+        now = time.monotonic()
         if self._prepared is None or now >= self._prepared_until or self._tracer is not tracing.active:
             self._tracer = tracing.active
             self._prepared = None  # stop using the old secret even if reloading it fails

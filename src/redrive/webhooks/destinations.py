@@ -13,14 +13,12 @@ from typing import Any
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation, patch, post
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
-from redrive.domain.delivery import ReasonCode
 from redrive.domain.etags import ETag, check_etag, etag_of
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.audit import append_audit
@@ -51,7 +49,8 @@ from redrive.webhooks.setting_changes import apply_changes
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.stored_secrets import RekeyResult, rekey
-from redrive.webhooks.switching import GONE, SYSTEM_ACTOR
+from redrive.webhooks.switching import SYSTEM_ACTOR
+lazy from redrive.webhooks.catalog import DestinationCache
 lazy from redrive.webhooks.probe import ProbeResult, test
 lazy from redrive.webhooks.schema import CompiledSchema
 
@@ -180,12 +179,10 @@ class Destinations:
             if internal:
                 take_over_types(tx, settings.event_types, reason)
                 set_default_limit(tx, now, destination_id, actor)
-            return load(
-                tx,
-                insert_destination(
-                    tx, now, destination_id, settings, tenant=tenant, name=name, actor=actor, reason=reason
-                ),
+            row = insert_destination(
+                tx, now, destination_id, settings, tenant=tenant, name=name, actor=actor, reason=reason
             )
+            return load(tx, row)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -503,42 +500,6 @@ class Destinations:
         destination_id = self._set_enabled(name, tenant, True, actor, reason)
         return switching.set_holds(self._ledger, destination_id, False, actor, "enabled", progress)
 
-    def _disable_gone(self, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
-        """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
-        switching.disable_automatically(self._ledger, destination_id, GONE, probe_us, None, None, ReasonCode.GONE)
-
-    def _disable_automatically(
-        self,
-        destination_id: str,
-        why: str,
-        probe_us: int = destination_state.FIRST_PROBE_US,
-        still: Callable[[Tx], object] | None = None,
-        stop: threading.Event | None = None,
-    ) -> None:
-        """Disable a destination automatically, and schedule a notification event and a probe. Called by workers.
-
-        Args:
-            destination_id: The ``dst_`` ID.
-            why: Reason recorded in the audit log.
-            probe_us: Microseconds until the first probe.
-            still: Called in the transaction to check that the reason still applies.
-            stop: When set, the remaining deliveries are left for :meth:`_reconcile` to hold.
-        """
-        switching.disable_automatically(self._ledger, destination_id, why, probe_us, still, stop)
-
-    def _record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
-        """Record the result of probing an automatically disabled destination. Called by workers.
-
-        Args:
-            destination_id: The ``dst_`` ID.
-            seq: Sequence number of the delivery used as the probe.
-            delivered: Whether the probe succeeded, which re-enables the destination.
-
-        Returns:
-            The number of deliveries released, or None if the probe failed or an operator has since intervened.
-        """
-        return switching.record_probe(self._ledger, destination_id, seq, delivered=delivered)
-
     def _reconcile(self, stop: threading.Event | None = None) -> int:
         """Finish any :meth:`enable`, :meth:`disable` or :meth:`remove` call that was interrupted by a crash.
 
@@ -573,15 +534,10 @@ class Destinations:
         """
         destination = self.get(name, tenant=tenant, actor=actor)
         _check_not_removed(destination)
-        return test(
-            self._ledger,
-            self._guard,
-            destination,
-            actor,
-            reason,
-            signing=self._signing,
-            endpoint_policy=self._endpoint_policy,
+        cache = DestinationCache(
+            self._ledger, self._guard, signing=self._signing, endpoint_policy=self._endpoint_policy
         )
+        return test(cache, destination, actor, reason)
 
     @operation(Role.ADMIN, "encrypt stored secrets")
     def rekey(self, *, actor: str = "library", reason: str | None = None) -> RekeyResult:

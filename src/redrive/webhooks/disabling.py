@@ -28,10 +28,9 @@ from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Row, Tx
-from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, stored_template
 from redrive.webhooks.model import read_records
-from redrive.webhooks.switching import SYSTEM_ACTOR
+from redrive.webhooks.switching import SYSTEM_ACTOR, disable_automatically
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""
@@ -61,16 +60,9 @@ class AutoDisabler:
     """Periodic worker task that disables and probes destinations. It blocks, and several workers can run it at once."""
 
     def __init__(
-        self,
-        ledger: Ledger,
-        destinations: Destinations,
-        publish: Publish,
-        *,
-        after_us: int | None,
-        probe_us: int = FIRST_PROBE_US,
+        self, ledger: Ledger, publish: Publish, *, after_us: int | None, probe_us: int = FIRST_PROBE_US
     ) -> None:
         self._ledger = ledger
-        self._destinations = destinations
         self._publish = publish
         self._disable_after_us = after_us
         """How long a destination that is not an endpoint may fail before it is disabled. None means forever."""
@@ -89,7 +81,7 @@ class AutoDisabler:
                 return False
             reason = f"failed for {format_span(last_at - first_at)} without a success, since {format_iso(first_at)}"
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
-            self._destinations._disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
+            disable_automatically(self._ledger, destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
         has_worked = False
         for row in map(_DisabledRow._make, rows):
@@ -168,14 +160,6 @@ class AutoDisabler:
 
         if self._ledger.transact_sync(operation) is not None:
             _log.info("destination %s is disabled: sending one held delivery as a probe", row.destination_id)
-
-    def record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> None:
-        """Record a probe's result. On success, enable the destination and release its held deliveries."""
-        released = self._destinations._record_probe(destination_id, seq, delivered=delivered)
-        if released is not None:
-            _log.warning(
-                "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released
-            )
 
 
 def _pick_probe(tx: Tx, now: int, destination_id: str) -> list[Row]:

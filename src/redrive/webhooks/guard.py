@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from redrive.errors import ConfigError, ForbiddenAddress
-from redrive.webhooks.url import ParsedUrl, inet_aton, looks_numeric
+from redrive.webhooks.url import ParsedUrl, looks_numeric
 
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -227,8 +227,10 @@ class AddressPolicy:
         if target.is_literal:
             reason = self._judge(host)
         elif looks_numeric(host):
-            numeric_address = inet_aton(host)
-            reason = NOT_AN_ADDRESS if numeric_address is None else self._judge(numeric_address)
+            try:
+                reason = self._judge(socket.inet_ntoa(socket.inet_aton(host)))
+            except OSError:
+                reason = NOT_AN_ADDRESS
         elif host == "localhost" or host.endswith(".localhost"):
             reason = self._judge("127.0.0.1") and self._judge("::1")
         else:

@@ -25,6 +25,7 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
+from redrive.domain.redaction import redact
 from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput, LedgerError
 from redrive.logs import IS_SUPERSEDED
@@ -36,7 +37,6 @@ from redrive.webhooks.job_deaths import JOB_DEAD, add_job_details
 from redrive.webhooks.job_envelope import find_erasure_time, wrap_job
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Fault, Observation, Response, TransportFailure
-from redrive.webhooks.outcomes import excerpt
 from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender.request import PreparedRequest
@@ -88,6 +88,10 @@ Confirm = Callable[[UnconfirmedDelivery], Awaitable[bool | None]]
 """Returns True if the delivery took effect, False to send it again, or None to check again later."""
 
 
+async def _ignore(*_: object) -> None:
+    """Do nothing. This is the callback of a handler that never disables or enables a destination."""
+
+
 def wall_us() -> int:
     """Return this host's Unix time in microseconds."""
     return time.time_ns() // 1000
@@ -118,8 +122,8 @@ class WebhookHandler:
         catalog: DestinationCache,
         sender: Sender,
         confirms: Mapping[str, Confirm],
-        on_gone: Callable[[str], Awaitable[None]],
-        on_tried: Callable[[str, int, bool], Awaitable[None]] | None = None,
+        on_gone: Callable[[str], Awaitable[None]] = _ignore,
+        on_tried: Callable[[str, int, bool], Awaitable[None]] = _ignore,
         clock: Callable[[], int] = wall_us,
         envelope_version: int = CURRENT_VERSION,
         *,
@@ -137,7 +141,7 @@ class WebhookHandler:
         self._scheme_signer = SchemeSigner(catalog.signing.schemes)
         self._confirms = confirms
         self._on_gone = on_gone
-        self._on_probe_result = on_tried or _ignore_probe
+        self._on_probe_result = on_tried
         self._decoders = Decoders({envelope_version: decode_opaque})
 
     @property
@@ -199,7 +203,7 @@ class WebhookHandler:
             if destination.uses_other_schemes:
                 added = await self.scheme_headers(lease, destination, body)
             request_span = None if tracing.active is None else tracing.active.call(*destination.address)
-            request = self.request(lease, destination, body, guard, request_span, added.headers)
+            request = self.request(lease, destination, body, partial(_before_write, guard), request_span, added.headers)
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
             if destination.destination.is_endpoint or destination.uses_other_schemes:
@@ -259,7 +263,7 @@ class WebhookHandler:
             and outcome.status is not None  # a reported outcome has none, and its body includes the error's message
         ):
             body = mask_echoes(observation.body, [*destination.stored_values(), *credentials])
-            outcome = replace(outcome, excerpt=excerpt(body, destination.settings.excerpt))
+            outcome = replace(outcome, excerpt=redact(body, destination.settings.excerpt))
         if isinstance(observation, TransportFailure):
             if observation.fault is Fault.OURS:
                 _log.error(
@@ -296,7 +300,7 @@ class WebhookHandler:
     ) -> Outcome:
         """Return the outcome of an exchange, and log an error that a job's service reports."""
         if not destination.settings.reports_outcomes:
-            return destination.table.classify(observation, self._clock(), 0)
+            return destination.table.classify(observation, self._clock())
         credentials = [*destination.stored_values(), *credentials]
         is_service, now = destination.destination.service is not None, self._clock()
         outcome = classify_job(
@@ -335,7 +339,7 @@ class WebhookHandler:
         lease: Lease,
         destination: CompiledDestination,
         body: bytes,
-        guard: LeaseGuard,
+        on_send: Callable[[], None] | None = None,
         call: tracing.RequestSpan | None = None,
         extra_headers: Sequence[tuple[bytes, bytes]] = (),
     ) -> PreparedRequest:
@@ -365,7 +369,7 @@ class WebhookHandler:
             extra_headers = (*extra_headers, (b"redrive-event-version", b"%d" % version))
         if destination.destination.is_internal:
             extra_headers = (*extra_headers, (b"redrive-timeout", b"%g" % destination.timeout_s(lease.event_type)))
-        request = template.request(values, body, partial(_before_write, guard), _HEAD_POINT, extra_headers)
+        request = template.request(values, body, on_send, _head_point, extra_headers)
         return destination.apply_type_rule(request, lease.event_type)
 
     async def _confirm(
@@ -393,10 +397,6 @@ class WebhookHandler:
         return await confirm_effect(call_confirm, timeout_s, _log, f"destination {lease.destination}")
 
 
-async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:
-    """Do nothing. This is the default callback for the result of a trial delivery to a disabled destination."""
-
-
 class _ReportedError(Exception):
     """A service's error message as a log argument. JSON logs omit it, as they do any exception's message."""
 
@@ -416,6 +416,3 @@ def _before_write(guard: LeaseGuard) -> None:
 def _head_point() -> None:
     """Trigger the fault-injection point for the arrival of the response headers."""
     hit("receive.head")
-
-
-_HEAD_POINT: Final = _head_point

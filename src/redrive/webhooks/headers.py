@@ -16,7 +16,7 @@ from redrive.webhooks.secrets import (
     looks_like_ref,
     parse_ref,
 )
-from redrive.webhooks.sender.request import received_name
+from redrive.webhooks.sender.request import RESERVED_HEADERS, received_name
 
 MAX_HEADERS = 32
 """Maximum number of custom headers per destination."""
@@ -30,33 +30,19 @@ MASK = "***"
 
 Headers = tuple[tuple[str, str], ...]
 
-RESERVED = frozenset(
-    {
-        "host",
-        "content-length",
-        "content-type",
-        "content-encoding",
-        "transfer-encoding",
-        "connection",
-        "keep-alive",
-        "te",
-        "trailer",
-        "upgrade",
-        "expect",
-        "accept-encoding",
-        "idempotency-key",
-        "date",
-        "proxy-authorization",
-        "proxy-connection",
-        "webhook-id",
-        "webhook-timestamp",
-        "webhook-signature",
-        "redrive-event-id",
-        "redrive-event-type",
-        "redrive-attempt",
-        "redrive-attempt-id",
-    }
-)
+RESERVED = frozenset(name.decode() for name in RESERVED_HEADERS) | {
+    "content-type",
+    "content-encoding",
+    "idempotency-key",
+    "date",
+    "webhook-id",
+    "webhook-timestamp",
+    "webhook-signature",
+    "redrive-event-id",
+    "redrive-event-type",
+    "redrive-attempt",
+    "redrive-attempt-id",
+}
 """Headers that only redrive sets, because they frame the message, describe the body or identify the delivery. Spellings
 that receivers treat as equivalent are reserved too.
 """
@@ -64,8 +50,6 @@ that receivers treat as equivalent are reserved too.
 RESERVED_PREFIXES = ("webhook-", "redrive-", "proxy-")
 """Prefixes reserved for future versions. They match hyphens only, so ``Webhook_Token`` is allowed."""
 
-SENSITIVE = frozenset({"authorization", "proxy-authorization", "cookie", "set-cookie", "x-api-key", "x-auth-token"})
-"""Headers that always carry credentials. :func:`is_sensitive` also matches on parts of a name."""
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")  # RFC 9110, 5.6.2
 _VALUE = re.compile(r"[\x21-\x7e](?:[\t\x20-\x7e]*[\x21-\x7e])?|")  # RFC 9110, 5.5, without obs-text
@@ -78,7 +62,7 @@ def is_sensitive(name: str) -> bool:
     """Return whether the header name suggests a credential. Errs towards True."""
     lower = name.lower().replace("_", "-")
     segments = lower.split("-")
-    if lower in SENSITIVE or _SUBSTRING.search(lower) or not _SEGMENTS.isdisjoint(segments):
+    if _SUBSTRING.search(lower) or not _SEGMENTS.isdisjoint(segments):
         return True
     return segments[-1] == "key" and lower.removeprefix("x-") not in _HARMLESS_KEYS
 

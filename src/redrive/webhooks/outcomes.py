@@ -37,11 +37,9 @@ A network failure after sending is never classified as retryable, and one before
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 
 from redrive.domain.effect import GATEWAY_STATUSES
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
-from redrive.domain.redaction import redact
 from redrive.domain.retry_after import parse_retry_after
 from redrive.errors import InvalidInput
 from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Response, TransportFailure
@@ -49,8 +47,6 @@ from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Res
 DUPLICATE_HEADER = "webhook-duplicate"
 """Response header that a receiver can set to ``true`` to report a duplicate delivery."""
 
-MAX_EXCERPT = 2000
-"""Longest excerpt of a response body, in characters."""
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _STATUS = re.compile(r"([0-9]{3})(?:-([0-9]{3}))?|([2-5])[xX]{2}")
@@ -71,15 +67,15 @@ _UNSENT_CATEGORIES = {
 _UNRECOGNIZED_STATUS = (OutcomeKind.UNKNOWN, Category.BAD_RESPONSE)
 
 
-@dataclass(frozen=True, slots=True)
 class OutcomeTable:
     """One destination's mapping from responses and failures to outcomes.
 
-    Attributes:
-        acknowledge: Inclusive ranges of the statuses that count as delivered.
+    Args:
+        acknowledge: The statuses that count as delivered: ``"2xx"``, ``"200-204,409"`` or ``[200, "202-204"]``.
         duplicate_status: A status that counts as delivered and reports a duplicate.
-        overrides: Maps a status to ``delivered``, ``retryable``, ``permanent`` or ``unknown``. Takes precedence over
-            all other rules, including disabling on 410.
+        overrides: Maps a status or range (``"404"``, ``"500-503"``, ``"4xx"``) to ``delivered``, ``retryable``,
+            ``permanent`` or ``unknown``. The narrowest match applies, and takes precedence over all other rules,
+            including disabling on 410.
         duplicate_header: Response header that reports a duplicate.
         certificate: Outcome of a certificate error: ``permanent`` or ``retryable``.
 
@@ -87,79 +83,42 @@ class OutcomeTable:
         InvalidInput: A setting is invalid. Statuses must be 200 to 599, since 1xx is never final.
     """
 
-    acknowledge: tuple[tuple[int, int], ...] = ((200, 299),)
-    duplicate_status: int | None = None
-    overrides: Mapping[int, OutcomeKind] = field(default_factory=dict)
-    duplicate_header: str = DUPLICATE_HEADER
-    certificate: OutcomeKind = OutcomeKind.PERMANENT
-    _rows: dict[int, Outcome] = field(default_factory=dict, init=False, repr=False, compare=False)
-    """The outcome of each status that has been received so far."""
-    _duplicate_name: bytes = field(init=False, repr=False, compare=False)
-
-    def __post_init__(self) -> None:
-        if not self.acknowledge:
-            raise InvalidInput("acknowledge must include at least one status", param="acknowledge")
-        for low, high in self.acknowledge:
-            _check_status(low, "acknowledge")
-            _check_status(high, "acknowledge")
-            if low > high:
-                raise InvalidInput("a status range must go from low to high", param="acknowledge")
-        if self.duplicate_status is not None:
-            _check_status(self.duplicate_status, "duplicate_status")
-        overrides: dict[int, OutcomeKind] = {}
-        for status, kind in self.overrides.items():
-            _check_status(status, "overrides")
-            if kind not in _OVERRIDE_KINDS:
-                raise InvalidInput("an override must be delivered, retryable, permanent or unknown", param="overrides")
-            overrides[status] = OutcomeKind(kind)
-        if overrides.get(self.duplicate_status or 0, OutcomeKind.DELIVERED) != OutcomeKind.DELIVERED:
-            raise InvalidInput(
-                "duplicate_status counts as delivered, but an override gives it another outcome", param="overrides"
-            )
-        if not isinstance(self.duplicate_header, str) or not _TOKEN.fullmatch(self.duplicate_header):
-            raise InvalidInput("duplicate_header is not a valid header name", param="duplicate_header")
-        if self.certificate not in (OutcomeKind.PERMANENT, OutcomeKind.RETRYABLE):
-            raise InvalidInput("certificate must be permanent or retryable", param="certificate")
-        object.__setattr__(self, "overrides", overrides)
-        object.__setattr__(self, "certificate", OutcomeKind(self.certificate))
-        object.__setattr__(self, "_duplicate_name", self.duplicate_header.lower().encode("ascii"))
-
-    @classmethod
-    def build(
-        cls,
+    def __init__(
+        self,
         acknowledge: str | Iterable[int | str] = "2xx",
         duplicate_status: int | None = None,
         overrides: Mapping[int | str, str] | None = None,
         duplicate_header: str = DUPLICATE_HEADER,
         certificate: str = "permanent",
-    ) -> OutcomeTable:
-        """Create a table from configuration values, or raise :class:`InvalidInput`.
-
-        ``acknowledge`` accepts forms such as ``"2xx"``, ``"200-204,409"`` and ``[200, "202-204"]``. The keys of
-        ``overrides`` are statuses or ranges (``"404"``, ``"500-503"``, ``"4xx"``); the narrowest match applies.
-        """
+    ) -> None:
         items = acknowledge.split(",") if isinstance(acknowledge, str) else acknowledge
-        ranges = [(_parse_status_range(key, "overrides"), kind) for key, kind in (overrides or {}).items()]
-        ranges.sort(key=lambda item: item[0][0] - item[0][1])  # widest first, so that narrower ranges overwrite it
-        kinds_by_status: dict[int, OutcomeKind] = {}
-        for (low, high), kind in ranges:
-            kinds_by_status.update(dict.fromkeys(range(low, high + 1), _parse_kind(kind, "overrides")))
-        return cls(
-            tuple(_parse_status_range(item, "acknowledge") for item in items),
-            duplicate_status,
-            kinds_by_status,
-            duplicate_header,
-            _parse_kind(certificate, "certificate"),
-        )
+        self.acknowledge = tuple(_parse_status_range(item, "acknowledge") for item in items)
+        if not self.acknowledge:
+            raise InvalidInput("acknowledge must include at least one status", param="acknowledge")
+        if duplicate_status is not None:
+            _check_status(duplicate_status, "duplicate_status")
+        self.duplicate_status = duplicate_status
+        self.overrides = _parse_overrides(overrides or {})
+        if self.overrides.get(duplicate_status or 0, OutcomeKind.DELIVERED) != OutcomeKind.DELIVERED:
+            raise InvalidInput(
+                "duplicate_status counts as delivered, but an override gives it another outcome", param="overrides"
+            )
+        if not isinstance(duplicate_header, str) or not _TOKEN.fullmatch(duplicate_header):
+            raise InvalidInput("duplicate_header is not a valid header name", param="duplicate_header")
+        self._duplicate_name = duplicate_header.lower().encode("ascii")
+        if certificate not in (OutcomeKind.PERMANENT, OutcomeKind.RETRYABLE):
+            raise InvalidInput("certificate must be permanent or retryable", param="certificate")
+        self.certificate = OutcomeKind(certificate)
+        self._rows: dict[int, Outcome] = {}
+        """The outcome of each status that has been received so far."""
 
-    def classify(self, observation: Observation, now_us: int, excerpt_cap: int = 0) -> Outcome:
+    def classify(self, observation: Observation, now_us: int) -> Outcome:
         """Return the outcome of an HTTP exchange. Has no side effects and never raises.
 
         Args:
             observation: The response or failure.
             now_us: Unix time in microseconds, to interpret a Retry-After date. That header is read for every retryable
                 or unknown outcome.
-            excerpt_cap: Characters of an unsuccessful response's body to keep, after redaction.
         """
         if isinstance(observation, TransportFailure):
             return self._classify_failure(observation)
@@ -184,10 +143,7 @@ class OutcomeTable:
         retry_after_us = (
             parse_retry_after(retry_after, now_us) if base_outcome.kind is not OutcomeKind.PERMANENT else None
         )
-        text = excerpt(observation.body, excerpt_cap) if excerpt_cap > 0 else None
-        return _with_response_details(
-            base_outcome, observation, duplicate=is_duplicate, retry_after_us=retry_after_us, text=text
-        )
+        return _with_response_details(base_outcome, observation, duplicate=is_duplicate, retry_after_us=retry_after_us)
 
     def _outcome_for_status(self, status: int) -> Outcome:
         kind, category = self._classify_status(status)
@@ -251,12 +207,7 @@ def _default_classification(status: int) -> tuple[OutcomeKind, Category]:
 
 
 def _with_response_details(
-    base_outcome: Outcome,
-    response: Response,
-    *,
-    duplicate: bool,
-    retry_after_us: int | None = None,
-    text: str | None = None,
+    base_outcome: Outcome, response: Response, *, duplicate: bool, retry_after_us: int | None = None
 ) -> Outcome:
     flags = base_outcome.flags
     category = base_outcome.category
@@ -267,7 +218,7 @@ def _with_response_details(
     if response.truncated:
         flags |= Flag.RESPONSE_TRUNCATED
     return Outcome(
-        base_outcome.kind, category, response.status, retry_after_us, flags, text, base_outcome.disable_destination
+        base_outcome.kind, category, response.status, retry_after_us, flags, None, base_outcome.disable_destination
     )
 
 
@@ -298,13 +249,13 @@ def _parse_status_range(item: int | str, param: str) -> tuple[int, int]:
     return first, last
 
 
-def _parse_kind(text: str, param: str) -> OutcomeKind:
-    try:
-        return OutcomeKind(text)
-    except ValueError:
-        raise InvalidInput("the outcome must be delivered, retryable, permanent or unknown", param=param) from None
-
-
-def excerpt(body: bytes, cap: int) -> str | None:
-    """Return up to ``cap`` redacted characters from the start of a response body, or None if it is empty."""
-    return redact(body, min(cap, MAX_EXCERPT))
+def _parse_overrides(overrides: Mapping[int | str, str]) -> dict[int, OutcomeKind]:
+    """Return the outcome of each status that an override covers."""
+    ranges = [(_parse_status_range(key, "overrides"), kind) for key, kind in overrides.items()]
+    ranges.sort(key=lambda item: item[0][0] - item[0][1])  # widest first, so that narrower ranges overwrite it
+    kinds_by_status: dict[int, OutcomeKind] = {}
+    for (low, high), kind in ranges:
+        if kind not in _OVERRIDE_KINDS:
+            raise InvalidInput("an override must be delivered, retryable, permanent or unknown", param="overrides")
+        kinds_by_status.update(dict.fromkeys(range(low, high + 1), OutcomeKind(kind)))
+    return kinds_by_status

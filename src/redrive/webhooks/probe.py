@@ -3,7 +3,7 @@
 import json
 import secrets
 import time
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -12,9 +12,7 @@ from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.ports import LeaseGuard
 from redrive.errors import ForbiddenAddress, RedriveError
-from redrive.ledger.base import Ledger
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.location import require_original
@@ -23,14 +21,11 @@ from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.compiled import CompiledDestination
 from redrive.webhooks.echoes import mask_echoes
-from redrive.webhooks.endpoint_addresses import EndpointAddresses
-from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender.sender import Sender
-from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.url import parse_url
 
 EVENT_TYPE: Final = "redrive.test"
@@ -83,38 +78,21 @@ class ProbeResult:
         return {**shown, "observation": observation, "outcome": outcome}
 
 
-class _NoLease(LeaseGuard):
-    """Lease guard for test requests, which have no lease to lose."""
-
-    def start(self) -> None:
-        """Do nothing: a test does not count as an attempt."""
-
-    def occupy(self, until: Awaitable[object]) -> None:
-        """Do nothing: a test uses no worker slot."""
-
-    def holds(self) -> bool:
-        """Report the lease as held. A test request has no real lease to lose."""
-        return True
-
-
 def test(
-    ledger: Ledger,
-    guard: AddressPolicy,
+    catalog: DestinationCache,
     destination: Destination,
     actor: str,
     reason: str | None,
     lease: Lease | None = None,  # noqa: PT028 - not a pytest test
-    signing: SigningConfig | None = None,  # noqa: PT028
-    endpoint_policy: AddressPolicy | None = None,  # noqa: PT028
 ) -> ProbeResult:
     """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
     def record(**facts: Any) -> None:
         target, after = destination.destination_id, json.dumps(facts)
-        ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
+        catalog.ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
 
     try:
-        probe_result = send(ledger, guard, destination, lease, signing, endpoint_policy)
+        probe_result = send(catalog, destination, lease)
     except RedriveError as exc:
         if current_dry_run() is None:
             record(ok=False, status=None, error=exc.code)
@@ -129,39 +107,28 @@ def test(
     return probe_result
 
 
-def send(
-    ledger: Ledger,
-    guard: AddressPolicy,
-    destination: Destination,
-    lease: Lease | None = None,
-    signing: SigningConfig | None = None,
-    endpoint_policy: AddressPolicy | None = None,
-) -> ProbeResult:
+def send(catalog: DestinationCache, destination: Destination, lease: Lease | None = None) -> ProbeResult:
     """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
-    require_original(ledger)
-    catalog = DestinationCache(ledger, guard, signing=signing, endpoint_policy=endpoint_policy)
+    require_original(catalog.ledger)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
         if destination.is_endpoint:
-            EndpointAddresses(endpoint_policy)._check_target(parse_url(destination.settings.url))
-        destination.settings._target(guard)  # raises with the specific reason, if the URL itself is blocked
+            catalog.endpoint_addresses._check_target(parse_url(destination.settings.url))
+        destination.settings._target(catalog.address_policy)  # raises the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return run_coroutine(_exchange(catalog, lease or new_lease(destination), compiled))
 
 
 async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledDestination) -> ProbeResult:
-    async def ignore_gone(destination_id: str) -> None:
-        """Ignore 410 Gone: a test never disables a destination."""
-
     sender = Sender()
     try:
-        handler = WebhookHandler(catalog, sender, {}, ignore_gone)
+        handler = WebhookHandler(catalog, sender, {})
         if current_dry_run() is not None:  # skips the application's scheme, which may send requests of its own
-            handler.request(lease, compiled, lease.payload, _NoLease(), None, ())
+            handler.request(lease, compiled, lease.payload)
             stop_if_dry_run("send a test event")
         added = await handler.scheme_headers(lease, compiled, lease.payload)
-        request = handler.request(lease, compiled, lease.payload, _NoLease(), None, added.headers)
+        request = handler.request(lease, compiled, lease.payload, extra_headers=added.headers)
         started_at = time.monotonic()
         observation = await sender.send(request)
         duration_us = int((time.monotonic() - started_at) * 1e6)

@@ -61,9 +61,6 @@ class Schemas:
         name = check_event_type(event_type)
         self._compiled[name, version] = CompiledSchema(schema)
 
-    def __contains__(self, event_type: object) -> bool:
-        return any(name == event_type for name, _ in self._compiled)
-
     def check(self, event_type: str, body: bytes, version: int | None = None) -> str | None:
         """Return None if the payload is valid or has no schema, otherwise a description of the error. Never raises.
 

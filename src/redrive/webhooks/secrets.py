@@ -10,7 +10,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal, NoReturn
 
@@ -122,12 +122,12 @@ def parse_ref(text: str, param: str = "secret") -> SecretRef:
     raise InvalidInput("not a secret reference", param=param, hint=_HINT)
 
 
-def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
+def resolve(ref: SecretRef) -> Secret:
     """Read a secret. Raises :class:`SecretUnavailable`, which includes only the reference.
 
     The secret must be non-empty and at most :data:`MAX_SECRET_BYTES`.
     """
-    value = read_value(ref, environ)
+    value = read_value(ref)
     if not value:
         raise _unavailable_error(ref, "is empty")
     if len(value) > MAX_SECRET_BYTES:
@@ -146,7 +146,7 @@ def resolve_setting(value: str, name: str) -> str:
         raise ConfigError(f"{name}: {error.message}", param=name, hint=hint) from None
 
 
-def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> bytes:
+def read_value(ref: SecretRef) -> bytes:
     """Read a reference's value without validating it. Raises :class:`SecretUnavailable` if it cannot be read.
 
     Surrounding whitespace and a file's byte-order mark are removed, since editors and shells add them. A file must be a
@@ -155,7 +155,7 @@ def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> byte
     if ref.kind == "stored":
         raise _unavailable_error(ref, "can be used only by the endpoint that stores it")
     if ref.kind == "env":
-        text = (os.environ if environ is None else environ).get(ref.name)
+        text = os.environ.get(ref.name)
         if text is None:
             raise _unavailable_error(ref, "is not set")
         value = text.encode("utf-8", "surrogateescape")
@@ -173,18 +173,10 @@ class SecretCache:
     whether to rebuild a signer.
     """
 
-    __slots__ = ("_clock", "_environ", "_held", "_ttl_s")
+    __slots__ = ("_clock", "_held")
 
-    def __init__(
-        self,
-        *,
-        ttl_s: float = TTL_S,
-        clock: Callable[[], float] = time.monotonic,
-        environ: Mapping[str, str] | None = None,
-    ) -> None:
-        self._ttl_s = ttl_s
+    def __init__(self, *, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._environ = environ
         self._held: dict[SecretRef, tuple[float, Secret]] = {}
         """The cached secrets, each preceded by its expiry time."""
 
@@ -195,12 +187,12 @@ class SecretCache:
         if cached is not None and now < cached[0]:
             return cached[1]
         self._held.pop(ref, None)
-        secret = resolve(ref, self._environ)
+        secret = resolve(ref)
         if cached is not None and cached[1] == secret:
             secret = cached[1]
         if len(self._held) >= _MAX_CACHED:
             self._held.clear()
-        self._held[ref] = (now + self._ttl_s, secret)
+        self._held[ref] = (now + TTL_S, secret)
         return secret
 
 

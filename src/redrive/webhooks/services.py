@@ -34,7 +34,7 @@ from redrive.webhooks.job_deaths import update_subscribers
 from redrive.webhooks.model import load
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
-from redrive.webhooks.secrets import SecretCache, SecretUnavailable, parse_ref
+from redrive.webhooks.secrets import SecretUnavailable, parse_ref, resolve
 from redrive.webhooks.service_changes import ServiceChange
 from redrive.webhooks.service_options import ServiceDeclaration
 from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
@@ -186,7 +186,7 @@ class DeclaredServices:
             return warning(label, f"{name} is no longer declared, but still gets its jobs", advice)
         try:
             for ref in service.secrets:
-                SecretCache().resolve(parse_ref(ref))
+                resolve(parse_ref(ref))
         except SecretUnavailable as exc:
             return warning(label, exc.message, f"workers need it to sign the requests of service {name}")
         if kept := [text for text in filters if text not in service.rules.job_types]:

@@ -289,7 +289,7 @@ def _shared_table(
     duplicate_header: str,
     certificate: str,
 ) -> OutcomeTable:
-    return OutcomeTable.build(acknowledge, duplicate_status, dict(overrides), duplicate_header, certificate)
+    return OutcomeTable(acknowledge, duplicate_status, dict(overrides), duplicate_header, certificate)
 
 
 @lru_cache(maxsize=_MAX_SHARED)

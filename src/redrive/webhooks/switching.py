@@ -62,15 +62,15 @@ def disable_automatically(
     ledger: Ledger,
     destination_id: str,
     why: str,
-    probe_us: int,
-    still: Callable[[Tx], object] | None,
-    stop: threading.Event | None,
+    probe_us: int = destination_state.FIRST_PROBE_US,
+    still: Callable[[Tx], object] | None = None,
+    stop: threading.Event | None = None,
     code: ReasonCode = ReasonCode.OTHER,
 ) -> None:
     """Disable a destination, hold its pending deliveries, and schedule a notification event.
 
     ``still`` checks in the transaction that the reason still applies. After ``probe_us``, a trial delivery tests
-    whether the destination has recovered.
+    whether the destination has recovered. Once ``stop`` is set, the remaining deliveries are left for :func:`finish`.
     """
 
     def operation(tx: Tx, now: int) -> str | None:
@@ -98,10 +98,15 @@ def disable_automatically(
         )
 
 
-def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bool) -> int | None:
+def disable_gone(ledger: Ledger, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
+    """Disable a destination that returned 410 Gone, and hold its pending deliveries."""
+    disable_automatically(ledger, destination_id, GONE, probe_us, code=ReasonCode.GONE)
+
+
+def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bool) -> None:
     """Record the result of a trial delivery (probe) to an automatically disabled destination.
 
-    A success re-enables the destination. Returns the number of held deliveries released in that case, otherwise None.
+    A success re-enables the destination and releases its held deliveries.
     """
 
     def operation(tx: Tx, now: int) -> bool:
@@ -114,9 +119,9 @@ def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bo
         append_audit(tx, now, SYSTEM_ACTOR, "destination.enable", destination_id, None, *_STATES[::-1])
         return True
 
-    if not ledger.transact_sync(operation, "operator"):
-        return None
-    return set_holds(ledger, destination_id, False, SYSTEM_ACTOR, "enabled", None)
+    if ledger.transact_sync(operation, "operator"):
+        released = set_holds(ledger, destination_id, False, SYSTEM_ACTOR, "enabled", None)
+        _log.warning("destination %s has recovered and is enabled; deliveries released: %d", destination_id, released)
 
 
 def finish(ledger: Ledger, stop: threading.Event | None) -> int:

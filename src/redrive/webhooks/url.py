@@ -112,44 +112,9 @@ def _parse_text(text: str) -> ParsedUrl:
     )
 
 
-def inet_aton(host: str) -> ipaddress.IPv4Address | None:
-    """Parse ``host`` as an IPv4 address the way C libraries do, or return None.
-
-    Accepts one to four decimal, octal (``0177``) or hexadecimal (``0x7f``) parts. The last part fills the remaining
-    bytes, so ``127.1``, ``2130706433`` and ``0x7f000001`` are all 127.0.0.1.
-    """
-    parts = host.split(".")
-    if len(parts) > 4:
-        return None
-    numbers: list[int] = []
-    for part in parts:
-        number = _aton_part(part)
-        if number is None:
-            return None
-        numbers.append(number)
-    *leading_parts, last = numbers
-    if any(number > 255 for number in leading_parts) or last >= 256 ** (5 - len(numbers)):
-        return None
-    value = last
-    for index, number in enumerate(leading_parts):
-        value += number << (8 * (3 - index))
-    return ipaddress.IPv4Address(value)
-
-
 def looks_numeric(host: str) -> bool:
     """Return whether the last label is a number, which makes the host an IPv4 address under the WHATWG URL standard."""
     return _NUMBER.fullmatch(host.rstrip(".").rpartition(".")[2].lower()) is not None
-
-
-def _aton_part(part: str) -> int | None:
-    if not part.isascii() or len(part) > 20:
-        return None
-    text = part.lower()
-    if re.fullmatch(r"0x[0-9a-f]+", text):
-        return int(text, 16)
-    if re.fullmatch(r"0[0-7]*", text):
-        return int(text, 8)
-    return int(text) if re.fullmatch(r"[1-9][0-9]*", text) else None
 
 
 @lru_cache(maxsize=256)  # many destinations are on a few hosting services
@@ -191,9 +156,7 @@ def _normalize_ipv6(text: str) -> str:
     if address is None:
         # Raise outside the except block, so that the original error, which quotes the input, is not chained.
         _refuse("the URL's host is not an IPv6 address")
-    # Format IPv4-mapped addresses as in RFC 5952, section 5.
-    mapped = address.ipv4_mapped
-    return address.compressed if mapped is None else f"::ffff:{mapped}"
+    return address.compressed
 
 
 def _normalize_host(text: str) -> str:

@@ -21,6 +21,7 @@ from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.times import format_iso
 from redrive.operations.pause.pausing import Pausing
+from redrive.webhooks import switching
 
 OPERATOR = Actor("ann", Role.OPERATOR)
 
@@ -74,7 +75,7 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
     fail_webhooks(rig)
     open_breaker(rig, "crm")
     if block == "disabled":
-        rig.app.destinations._disable_automatically(destination, "failing")
+        switching.disable_automatically(rig.app.ledger, destination, "failing")
     elif block == "tenant":
         rig.app.pause(tenant="acme", as_is=True, reason="outage")
     with receiver() as server:

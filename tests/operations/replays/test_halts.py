@@ -59,6 +59,7 @@ from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 from redrive.tuning.doctor.ledger import examine_ledger
+from redrive.webhooks import switching
 from redrive.webhooks.disabling import AutoDisabler
 
 pytestmark = pytest.mark.promise("redrive-halt-means-halt")
@@ -222,11 +223,11 @@ def test_stopped_replay_sends_nothing_when_the_destination_is_reenabled(
     harness: LedgerHarness, app: Redrive, stop: Stop
 ) -> None:
     view = start_replay(harness)
-    app.destinations._disable_gone("billing", SECOND)
+    switching.disable_gone(app.ledger, "billing", SECOND)
     assert stop(Releases(harness.ledger), view).progress == (4, 0, 0, 0, 0)
     assert len(Operations(harness.ledger).dead_letters().items) == 4
     harness.pass_time(2 * SECOND)
-    AutoDisabler(harness.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).run_once()
+    AutoDisabler(harness.ledger, lambda *_: None, after_us=None, probe_us=SECOND).run_once()
     assert harness.reserve(10) == [], "nothing is left for a probe to send"
     app.destinations.enable("billing", tenant="acme")
     assert harness.reserve(10) == []

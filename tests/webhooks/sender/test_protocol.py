@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests.support.fake_transport import ENDPOINT, Rig
+from tests.support.sender_rig import build_request
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender.protocol import MAX_INTERIM
-from redrive.webhooks.sender.request import Request
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 OK = HEAD + b"Content-Length: 2\r\n\r\nok"
@@ -29,7 +29,7 @@ def observe(pieces: Iterable[bytes], *, end: bool = True, **limits: int) -> tupl
         rig.close()
         assert waiter.done()
         assert rig.pools.slots_in_use == 0
-        assert rig.transport.written == [rig.request.wire()]
+        assert rig.transport.written == [rig.request.wire]
         return waiter.result(), reusable
 
     return asyncio.run(main())
@@ -381,7 +381,7 @@ def test_cached_header_parse_gives_the_same_response():
             nonlocal heads
             heads += 1
 
-        rig.request = Request(ENDPOINT, b"/", [], b"{}", on_head=on_head)
+        rig.request = build_request(ENDPOINT, b"/", [], b"{}", on_head=on_head)
         for _ in range(3):
             for body in (b"ok", b"no", b"\r\n"):
                 waiter = rig.start()
@@ -428,7 +428,7 @@ def test_cached_header_parse_still_respects_a_lower_body_limit():
         rig.connection.data_received(OK)
         assert isinstance(waiter.result(), Response)
         rig.pools.acquire_idle(rig.pool)
-        rig.request = Request(ENDPOINT, b"/", [], b"{}", max_response_body=1)
+        rig.request = build_request(ENDPOINT, b"/", [], b"{}", max_response_body=1)
         waiter = rig.start()
         rig.connection.data_received(OK)
         assert waiter.result() == Response(200, ((b"content-length", b"2"),), b"o", truncated=True)

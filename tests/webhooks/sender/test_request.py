@@ -1,9 +1,10 @@
 """Requests are checked when they are made, and go out byte for byte."""
 
 import pytest
+from tests.support.sender_rig import build_request
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.sender.request import RESERVED_HEADERS, HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
+from redrive.webhooks.sender.request import RESERVED_HEADERS, HttpEndpoint, IPAddress, Proxy, Timeouts, Tls
 
 
 def allow(address: IPAddress) -> str | None:
@@ -25,35 +26,35 @@ HTTP = HttpEndpoint("http", "a.example", 80, guard=allow)
     ],
 )
 def test_the_host_header_names_the_port_only_where_it_is_not_the_default(scheme, host, port, expected):
-    request = Request(HttpEndpoint(scheme, host, port, guard=allow), b"/", [], b"")
-    assert b"\r\nHost: " + expected + b"\r\n" in request.wire()
+    request = build_request(HttpEndpoint(scheme, host, port, guard=allow), b"/", [], b"")
+    assert b"\r\nHost: " + expected + b"\r\n" in request.wire
 
 
 def test_request_is_serialized_byte_for_byte():
     body = b'{"\\u001B": 1.0, "b":\xc3\xa9}\n'
-    request = Request(HTTP, b"/hook?a=%20b", [(b"Content-Type", b"application/json"), (b"X", b"")], body)
-    assert request.wire() == (
+    request = build_request(HTTP, b"/hook?a=%20b", [(b"Content-Type", b"application/json"), (b"X", b"")], body)
+    assert request.wire == (
         b"POST /hook?a=%20b HTTP/1.1\r\nHost: a.example\r\nAccept-Encoding: identity\r\n"
         b"Content-Type: application/json\r\nX: \r\nUser-Agent: redrive\r\nContent-Length: 24\r\n\r\n" + body
     )
 
 
 def test_caller_can_override_the_user_agent():
-    wire = Request(HTTP, b"/", [(b"User-agent", b"mine")], b"").wire()
+    wire = build_request(HTTP, b"/", [(b"User-agent", b"mine")], b"").wire
     assert wire.lower().count(b"user-agent:") == 1
     assert b"User-agent: mine\r\n" in wire
 
 
 def test_request_that_opts_out_of_connection_reuse_sends_connection_close():
-    assert b"\r\nConnection: close\r\n" in Request(HTTP, b"/", [], b"", fresh=True).wire()
-    assert b"connection:" not in Request(HTTP, b"/", [], b"").wire().lower()
+    assert b"\r\nConnection: close\r\n" in build_request(HTTP, b"/", [], b"", fresh=True).wire
+    assert b"connection:" not in build_request(HTTP, b"/", [], b"").wire.lower()
 
 
 @pytest.mark.parametrize("name", sorted(RESERVED_HEADERS))
 def test_caller_cannot_set_headers_that_the_sender_manages(name):
     for spelling in (name, name.title(), name.upper(), name.replace(b"-", b"_"), name.title().replace(b"-", b"_")):
         with pytest.raises(InvalidInput):
-            Request(HTTP, b"/", [(spelling, b"x")], b"")
+            build_request(HTTP, b"/", [(spelling, b"x")], b"")
 
 
 @pytest.mark.promise("bad-headers")
@@ -61,18 +62,18 @@ def test_caller_cannot_set_headers_that_the_sender_manages(name):
 def test_control_characters_in_a_header_value_are_rejected(bad):
     for value in (bad, b"a" + bad, bad + b"a", b"a" + bad + b"b"):
         with pytest.raises(InvalidInput):
-            Request(HTTP, b"/", [(b"X-A", b"fine"), (b"X-B", value)], b"")
+            build_request(HTTP, b"/", [(b"X-A", b"fine"), (b"X-B", value)], b"")
 
 
 def test_tab_and_non_ascii_bytes_are_allowed_in_a_header_value():
-    assert b"X: a\tb\xe9\r\n" in Request(HTTP, b"/", [(b"X", b"a\tb\xe9")], b"").wire()
+    assert b"X: a\tb\xe9\r\n" in build_request(HTTP, b"/", [(b"X", b"a\tb\xe9")], b"").wire
 
 
 @pytest.mark.promise("bad-headers")
 @pytest.mark.parametrize("name", [b"", b"a b", b"a:", b"a\r\n", b"a\0", b" a", b"a ", b"\xc3\xa9", b"a\tb"])
 def test_header_name_must_be_a_token(name):
     with pytest.raises(InvalidInput):
-        Request(HTTP, b"/", [(name, b"x")], b"")
+        build_request(HTTP, b"/", [(name, b"x")], b"")
 
 
 @pytest.mark.parametrize(
@@ -80,7 +81,7 @@ def test_header_name_must_be_a_token(name):
 )
 def test_request_target_must_be_a_path_of_visible_ascii(target):
     with pytest.raises(InvalidInput):
-        Request(HTTP, target, [], b"")
+        build_request(HTTP, target, [], b"")
 
 
 @pytest.mark.parametrize(
@@ -133,7 +134,7 @@ def test_endpoints_are_equal_only_when_every_field_is_equal():
 def test_request_repr_contains_no_credentials_or_body():
     proxy = Proxy("p", 3128, b"Basic c2VjcmV0")
     endpoint = HttpEndpoint("https", "a.example", 443, guard=allow, proxy=proxy)
-    request = Request(endpoint, b"/", [(b"Authorization", b"Bearer s3cret")], b"pa55")
+    request = build_request(endpoint, b"/", [(b"Authorization", b"Bearer s3cret")], b"pa55")
     assert not any(word in repr(request) for word in ("s3cret", "c2VjcmV0", "pa55"))
 
 

@@ -3,7 +3,8 @@
 ::
 
     sender = Sender()
-    result = await sender.send(Request(endpoint, b"/hooks", [(b"Content-Type", b"application/json")], body))
+    template = RequestTemplate(endpoint, b"/hooks", [b"Content-Type"], [], Timeouts())
+    result = await sender.send(template.request([b"application/json"], body))
 
 The result is a :class:`~redrive.webhooks.observation.Response` if a complete response head (status line and headers)
 arrived, and otherwise a :class:`~redrive.webhooks.observation.TransportFailure`. ``failure.sent`` is False only if

@@ -20,6 +20,7 @@ import asyncio
 import sys
 from collections import OrderedDict, defaultdict
 from collections.abc import Hashable
+from dataclasses import dataclass, field
 from itertools import chain, islice, takewhile
 from typing import Final
 
@@ -56,43 +57,29 @@ _Queue = OrderedDict[SenderConnection, None]
 _Waiter = asyncio.Future[SenderConnection | Slot | None]
 
 
+@dataclass(slots=True, eq=False)
 class EndpointPool:
     """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first."""
 
-    __slots__ = (
-        "admitted",
-        "endpoint",
-        "has_responded_since_retirement",
-        "idle",
-        "keeps_alive",
-        "queued",
-        "retired",
-        "slots_in_use",
-        "trial",
-        "waiters",
-        "watched",
-    )
-
-    def __init__(self, endpoint: HttpEndpoint) -> None:
-        self.endpoint = endpoint
-        self.admitted: dict[Hashable, int] = {}
-        """The number of requests in flight, by destination. Several destinations can share an endpoint."""
-        self.queued: dict[Hashable, OrderedDict[_Waiter, None]] = {}
-        """Requests that wait because their destination is at its limit, oldest first."""
-        self.idle: list[SenderConnection] = []
-        self.slots_in_use = 0
-        """The number of connections that are open or being opened."""
-        self.waiters: OrderedDict[_Waiter, bool] = OrderedDict()
-        """Admitted requests that wait for a connection, each with whether it needs a new one."""
-        self.watched: list[SenderConnection] = []
-        """Open connections that are not reused until the server is known to support keep-alive."""
-        self.retired: list[SenderConnection] = []
-        """Open connections that are never reused."""
-        self.has_responded_since_retirement = False
-        self.keeps_alive = False
-        """Whether keep-alive is known to work, because a connection has served a second request."""
-        self.trial: SenderConnection | None = None
-        """The one connection that is reused to test keep-alive."""
+    endpoint: HttpEndpoint
+    admitted: dict[Hashable, int] = field(default_factory=dict)
+    """The number of requests in flight, by destination. Several destinations can share an endpoint."""
+    queued: dict[Hashable, OrderedDict[_Waiter, None]] = field(default_factory=dict)
+    """Requests that wait because their destination is at its limit, oldest first."""
+    idle: list[SenderConnection] = field(default_factory=list)
+    slots_in_use: int = 0
+    """The number of connections that are open or being opened."""
+    waiters: OrderedDict[_Waiter, bool] = field(default_factory=OrderedDict)
+    """Admitted requests that wait for a connection, each with whether it needs a new one."""
+    watched: list[SenderConnection] = field(default_factory=list)
+    """Open connections that are not reused until the server is known to support keep-alive."""
+    retired: list[SenderConnection] = field(default_factory=list)
+    """Open connections that are never reused."""
+    has_responded_since_retirement: bool = False
+    keeps_alive: bool = False
+    """Whether keep-alive is known to work, because a connection has served a second request."""
+    trial: SenderConnection | None = None
+    """The one connection that is reused to test keep-alive."""
 
 
 class Pools:

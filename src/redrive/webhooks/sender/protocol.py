@@ -21,7 +21,7 @@ from redrive.webhooks.observation import Fault, Observation, Phase, Response, Tr
 from redrive.webhooks.sender.idle_timeouts import announced_timeout
 from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, InvalidHead, parse_lenient_head
 from redrive.webhooks.sender.owner import ConnectionOwner
-from redrive.webhooks.sender.request import PreparedRequest, Request
+from redrive.webhooks.sender.request import PreparedRequest
 from redrive.webhooks.sender.tcp_keepalive import has_missed_probe
 from redrive.webhooks.sender.tls import tls_code
 
@@ -53,7 +53,6 @@ class SenderConnection(asyncio.Protocol):
         "_body",
         "_body_bytes_in_read",
         "_body_size",
-        "_broken",
         "_bytes_received",
         "_cached_head",
         "_chunked",
@@ -76,6 +75,7 @@ class SenderConnection(asyncio.Protocol):
         "_total_at",
         "_transport",
         "announced_timeout_s",
+        "broken",
         "deadline",
         "fault",
         "has_slot",
@@ -114,16 +114,12 @@ class SenderConnection(asyncio.Protocol):
         self._descriptor = sock.fileno()
         self._poll = select.poll()
         self._poll.register(self._descriptor, select.POLLIN)
-        self._broken: str | None = None
+        self.broken: str | None = None
+        """The reason the connection is unusable, such as a close or unsolicited data. None if it is usable."""
         self._cached_head: _CachedHead | None = None
         """An earlier response's status line and headers, so that identical ones need no parsing."""
 
     # -- pool interface --------------------------------------------------------------------------
-
-    @property
-    def broken(self) -> str | None:
-        """The reason the connection is unusable, such as a close or unsolicited data. None if it is usable."""
-        return self._broken
 
     def fileno(self) -> int:
         """Return the socket's file descriptor, or -1 if the connection is not open."""
@@ -132,7 +128,7 @@ class SenderConnection(asyncio.Protocol):
     def readable(self) -> bool:
         """Return whether the socket has data, an EOF or a reset that the event loop has not processed yet."""
         is_closing = self._transport is not None and self._transport.is_closing()
-        return self._broken is not None or is_closing or bool(self._poll.poll(0))
+        return self.broken is not None or is_closing or bool(self._poll.poll(0))
 
     def is_unreachable(self) -> bool:
         """Return whether the peer has stopped acknowledging TCP keepalive probes."""
@@ -166,15 +162,15 @@ class SenderConnection(asyncio.Protocol):
 
     def _mark_broken(self, reason: str) -> None:
         """Mark the connection as unusable, keeping the first reason, and free its place in the connection pool."""
-        if self._broken is None:
-            self._broken = reason
+        if self.broken is None:
+            self.broken = reason
         self.deadline = NEVER
         if self.has_slot:
             self.pools.discard(self)
 
     # -- the exchange ----------------------------------------------------------------------------
 
-    def exchange(self, request: Request | PreparedRequest, now: float, total_at: float) -> asyncio.Future[Observation]:
+    def exchange(self, request: PreparedRequest, now: float, total_at: float) -> asyncio.Future[Observation]:
         """Send ``request`` in one write and return a future for the result. Times are event loop times."""
         transport = cast("asyncio.Transport", self._transport)
         self._request = request
@@ -189,7 +185,7 @@ class SenderConnection(asyncio.Protocol):
         self.waiter = waiter
         if request.on_send is not None:
             request.on_send()
-        transport.write(request.wire())
+        transport.write(request.wire)
         return waiter
 
     def _start_response(self) -> None:
@@ -416,8 +412,8 @@ class SenderConnection(asyncio.Protocol):
             is_complete = detail == "eof" and self._length is None and not self._chunked
             self._finish_response(truncated=not is_complete, reuse=False)
             return
-        if self._broken is None:
-            self._broken = detail
+        if self.broken is None:
+            self.broken = detail
             self.pools.ended(self)
         self._mark_broken(detail)
 

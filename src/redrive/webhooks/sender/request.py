@@ -5,7 +5,7 @@ These objects are validated and encoded on construction, so that :meth:`Sender.s
 
 import ipaddress
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Protocol
 
@@ -45,10 +45,6 @@ _TARGET = re.compile(rb"/[\x21\x22\x24-\x7e]*")  # origin form: visible ASCII, n
 _HOST = re.compile(r"[A-Za-z0-9_:](?:[A-Za-z0-9._:\-]*)")
 _NOT_WORDS = re.compile(r"[^a-z0-9]")
 _CONTROLS = bytes(code for code in (*range(32), 127) if code != 9)  # RFC 9110, 5.5: none but HTAB
-
-_known_names: set[bytes] = set()
-_known_targets: set[bytes] = set()
-_KNOWN_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,114 +171,44 @@ class HttpEndpoint:
         return self._hash
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Request:
-    """A POST request. ``headers`` and ``body`` are sent unmodified and in order.
+@dataclass(slots=True, eq=False, repr=False)
+class PreparedRequest:
+    """An encoded POST request, built by a :class:`RequestTemplate`."""
 
-    The sender adds Host, Accept-Encoding (``identity``), Content-Length and a default User-Agent.
+    wire: bytes
+    destination: Hashable
+    """The key under which requests in flight are limited. Each destination has its own template."""
+    endpoint: HttpEndpoint
+    timeouts: Timeouts
+    fresh: bool
+    max_response_head: int
+    max_response_body: int
+    on_send: Callable[[], None] | None
+    """Called just before writing; must not block. If it raises, nothing is written and the exception propagates."""
+    on_head: Callable[[], None] | None
+    """Called when the final response head is parsed; must not block or raise."""
 
-    Attributes:
+
+class RequestTemplate:
+    """A template for POST requests to one target that differ only in some header values and the body.
+
+    Headers are sent unmodified and in order. The template adds Host, Accept-Encoding (``identity``), Content-Length
+    and a default User-Agent.
+
+    Args:
+        endpoint: The server.
+        target: The path and query.
+        names: The variable headers, in the order that :meth:`request` takes their values.
+        fixed: The constant headers.
+        timeouts: The time limits of each request.
         fresh: Use a new connection with ``Connection: close``, so that a stale keep-alive connection cannot cause an
             unknown outcome.
         max_response_head: Size limit in bytes. A larger head is treated as malformed.
         max_response_body: Size limit in bytes. A larger body is truncated and flagged.
-        on_send: Called just before writing; must not block. If it raises, nothing is written and :meth:`Sender.send`
-            propagates the exception.
-        on_head: Called when the final response head is parsed; must not block or raise.
 
     Raises:
         InvalidInput: A header name is invalid or reserved, a value contains a control character, or the target is not
             in origin form.
-    """
-
-    endpoint: HttpEndpoint
-    target: bytes
-    headers: Sequence[tuple[bytes, bytes]] = field(repr=False)
-    body: bytes = field(repr=False)
-    timeouts: Timeouts = Timeouts()
-    fresh: bool = False
-    max_response_head: int = 65_536
-    max_response_body: int = 65_536
-    on_send: Callable[[], None] | None = field(default=None, repr=False)
-    on_head: Callable[[], None] | None = field(default=None, repr=False)
-    head: bytes = field(init=False, repr=False)
-    """The part of the request head that follows the endpoint's prefix."""
-
-    def __post_init__(self) -> None:
-        """Validate the request, and encode its headers into ``head``, adding a default User-Agent if there is none."""
-        if self.target not in _known_targets and not _check_target(self.target):
-            raise InvalidInput("the request target must be a path of visible ASCII", param="target")
-        if self.max_response_head < 64 or self.max_response_body < 0:
-            raise InvalidInput(
-                "max_response_head must be at least 64 and max_response_body at least 0", param="max_response_head"
-            )
-        has_agent = False
-        for name, _ in self.headers:
-            if name not in _known_names:
-                has_agent |= _check_name(name)
-        block = b"".join([b"%b: %b\r\n" % pair for pair in self.headers])
-        # Check all values in one pass: the only control characters must be the line endings just added.
-        if len(block.translate(None, _CONTROLS)) != len(block) - 2 * len(self.headers):
-            raise InvalidInput("a header value contains a control character", param="headers")
-        if not has_agent:
-            block += b"User-Agent: " + USER_AGENT + b"\r\n"
-        if self.fresh:
-            block += b"Connection: close\r\n"
-        object.__setattr__(self, "head", b"%bContent-Length: %d\r\n\r\n" % (block, len(self.body)))
-
-    @property
-    def destination(self) -> HttpEndpoint:
-        """The key under which requests in flight are limited. A single request counts towards its endpoint."""
-        return self.endpoint
-
-    def wire(self) -> bytes:
-        """Return the complete encoded request."""
-        return b"".join((b"POST ", self.target, self.endpoint.prefix, self.head, self.body))
-
-
-class PreparedRequest:
-    """An already encoded request built by a :class:`RequestTemplate`, usable in place of a :class:`Request`."""
-
-    __slots__ = (
-        "_wire",
-        "destination",
-        "endpoint",
-        "fresh",
-        "max_response_body",
-        "max_response_head",
-        "on_head",
-        "on_send",
-        "timeouts",
-    )
-
-    def __init__(
-        self,
-        template: RequestTemplate,
-        wire: bytes,
-        on_send: Callable[[], None] | None,
-        on_head: Callable[[], None] | None,
-    ) -> None:
-        self._wire = wire
-        self.destination = template
-        """The key under which requests in flight are limited. Each destination has its own template."""
-        self.endpoint = template.endpoint
-        self.fresh = template.fresh
-        self.max_response_body = template.max_response_body
-        self.max_response_head = template.max_response_head
-        self.on_head = on_head
-        self.on_send = on_send
-        self.timeouts = template.timeouts
-
-    def wire(self) -> bytes:
-        """Return the complete encoded request."""
-        return self._wire
-
-
-class RequestTemplate:
-    """A template for requests to one target that differ only in some header values and the body.
-
-    ``names`` lists the variable headers in the order that :meth:`request` takes their values. ``fixed`` lists the
-    constant headers. Both are validated once, as for :class:`Request`.
     """
 
     def __init__(
@@ -297,30 +223,22 @@ class RequestTemplate:
         max_response_head: int = 65_536,
         max_response_body: int = 65_536,
     ) -> None:
-        """Validate the headers once, and build a ``%`` format string for the whole HTTP request.
-
-        ``names`` lists the headers whose values vary per request, and ``fixed`` the constant ones. ``fresh`` requests a
-        new connection for each request.
-        """
+        """Validate the headers once, and build a ``%`` format string for the whole HTTP request."""
         self.endpoint = endpoint
         self.timeouts = timeouts
         self.fresh = fresh
         self.max_response_head = max_response_head
         self.max_response_body = max_response_body
-        sample_request = Request(
-            endpoint,
-            target,
-            [*((name, b"") for name in names), *fixed],
-            b"",
-            timeouts,
-            fresh=fresh,
-            max_response_head=max_response_head,
-            max_response_body=max_response_body,
-        )
+        if _TARGET.fullmatch(target) is None:
+            raise InvalidInput("the request target must be a path of visible ASCII", param="target")
+        received_names = {_check_name(name) for name in (*names, *dict(fixed))}
+        _check_values(value for _, value in fixed)
+        self._fixed_lines = b"".join(b"%b: %b\r\n" % header for header in fixed)
+        if "user-agent" not in received_names:
+            self._fixed_lines += b"User-Agent: " + USER_AGENT + b"\r\n"
+        if fresh:
+            self._fixed_lines += b"Connection: close\r\n"
         varying_lines = b"".join([name.replace(b"%", b"%%") + b": %b\r\n" for name in names])
-        placeholder_lines = b"".join([name + b": \r\n" for name in names])
-        # Cut the empty variable headers and the Content-Length off the sample, leaving its constant headers.
-        self._fixed_lines = sample_request.head[len(placeholder_lines) : -len(b"Content-Length: 0\r\n\r\n")]
         request_start = b"POST " + target + endpoint.prefix
         self._format = request_start.replace(b"%", b"%%") + varying_lines + b"%bContent-Length: %d\r\n\r\n%b"
 
@@ -336,11 +254,11 @@ class RequestTemplate:
 
         ``extra`` lists further headers, already validated, which replace any constant ones of the same name.
         """
-        joined = b"".join(values)
-        if len(joined.translate(None, _CONTROLS)) != len(joined):
-            raise InvalidInput("a header value contains a control character", param="headers")
+        _check_values(values)
         lines = _with_headers(self._fixed_lines, extra) if extra else self._fixed_lines
-        return PreparedRequest(self, self._format % (*values, lines, len(body), body), on_send, on_head)
+        wire = self._format % (*values, lines, len(body), body)
+        limits = self.max_response_head, self.max_response_body
+        return PreparedRequest(wire, self, self.endpoint, self.timeouts, self.fresh, *limits, on_send, on_head)
 
 
 def _with_headers(lines: bytes, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
@@ -357,26 +275,20 @@ def received_name(name: str) -> str:
     return _NOT_WORDS.sub("-", name.lower())
 
 
-def _check_name(name: bytes) -> bool:
-    """Reject an invalid or reserved header name, and return whether it is User-Agent. Caches valid names."""
+def _check_name(name: bytes) -> str:
+    """Reject an invalid or reserved header name, and return its :func:`received_name`."""
     if _TOKEN.fullmatch(name) is None:
         raise InvalidInput("a header name is not a valid HTTP token", param="headers")
     received = received_name(name.decode())
     if received.encode() in RESERVED_HEADERS:
         raise InvalidInput(f"header {received!r} is reserved for redrive", param="headers")
-    if received == "user-agent":
-        return True
-    if len(_known_names) < _KNOWN_MAX:
-        _known_names.add(name)
-    return False
+    return received
 
 
-def _check_target(target: bytes) -> bool:
-    """Return whether a request's path and query are valid. Cache short valid ones, so that callers can skip this."""
-    is_valid = _TARGET.fullmatch(target) is not None
-    if is_valid and len(target) <= 256 and len(_known_targets) < _KNOWN_MAX:
-        _known_targets.add(target)
-    return is_valid
+def _check_values(values: Iterable[bytes]) -> None:
+    joined = b"".join(values)
+    if len(joined.translate(None, _CONTROLS)) != len(joined):
+        raise InvalidInput("a header value contains a control character", param="headers")
 
 
 def authority(host: str, port: int) -> str:

@@ -11,6 +11,7 @@ import queue
 import socket
 import threading
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Protocol
 
@@ -36,13 +37,11 @@ class Resolver(Protocol):
         ...
 
 
+@dataclass(slots=True, eq=False)
 class _Lookup:
-    __slots__ = ("host", "started", "waiters")
-
-    def __init__(self, host: str, started: float) -> None:
-        self.host = host
-        self.started = started
-        self.waiters: set[asyncio.Future[list[str]]] = set()
+    host: str
+    started: float
+    waiters: set[asyncio.Future[list[str]]] = field(default_factory=set)
 
 
 class _LookupThreads:
@@ -163,11 +162,7 @@ def literal_address(host: str) -> str | None:
     """
     if ":" in host:
         with contextlib.suppress(ValueError):
-            address = ipaddress.IPv6Address(host)
-            if address.ipv4_mapped is not None and not address.scope_id:
-                # Python releases differ on how to print these.
-                return f"::ffff:{address.ipv4_mapped}"
-            return str(address)
+            return str(ipaddress.IPv6Address(host))
     try:
         return socket.inet_ntoa(socket.inet_aton(host))
     except OSError:

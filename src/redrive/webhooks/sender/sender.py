@@ -9,7 +9,7 @@ from redrive.webhooks.observation import Fault, Observation, Phase, TransportFai
 from redrive.webhooks.sender.dial import Dialler
 from redrive.webhooks.sender.pool import Pools, Slot
 from redrive.webhooks.sender.protocol import SenderConnection
-from redrive.webhooks.sender.request import PreparedRequest, Request
+from redrive.webhooks.sender.request import PreparedRequest
 from redrive.webhooks.sender.resolver import Resolver, SystemResolver
 
 _POOL_TIMEOUT = TransportFailure(Phase.CONNECT, Fault.TIMEOUT, sent=False, detail="pool")
@@ -25,7 +25,6 @@ class Sender:
     Args:
         max_connections: Maximum number of open connections in total.
         max_per_endpoint: Maximum number of requests in flight per :class:`RequestTemplate`, which is one destination.
-            Requests without a template share this limit per endpoint.
         idle_s: Seconds to keep an idle connection. It is reused only within the receiver's idle timeout.
         long_idle_s: Replaces a shorter ``idle_s`` if the connection uses TLS or the receiver announces its timeout.
         max_age_s: Seconds after which a connection is retired, so that DNS and the SSRF check run again.
@@ -70,7 +69,7 @@ class Sender:
         """The number of active, idle and opening connections."""
         return 0 if self._pools is None else self._pools.slots_in_use
 
-    async def send(self, request: Request | PreparedRequest) -> Observation:
+    async def send(self, request: PreparedRequest) -> Observation:
         """Send ``request`` and return the response or failure within ``request.timeouts``.
 
         Raises only CancelledError and exceptions from ``request.on_send``. Both close the connection and free its slot.
@@ -123,7 +122,7 @@ class Sender:
     # -- the slow path ---------------------------------------------------------------------------
 
     async def _acquire(
-        self, pools: Pools, request: Request | PreparedRequest, total_at: float
+        self, pools: Pools, request: PreparedRequest, total_at: float
     ) -> SenderConnection | TransportFailure:
         """Return a connection that is ready for a request, or the failure that prevented getting one."""
         while not self._closed:
@@ -161,7 +160,7 @@ class Sender:
         return None
 
     async def _dial(
-        self, pools: Pools, request: Request | PreparedRequest, total_at: float
+        self, pools: Pools, request: PreparedRequest, total_at: float
     ) -> SenderConnection | TransportFailure:
         """Open a connection by the deadline ``total_at``, and return it or the failure.
 
