@@ -12,10 +12,11 @@ from tests.alerts.rig import plan_command, survey_after
 from redrive import Redrive
 from redrive.brokers.broker import ReceivedMessage
 from redrive.brokers.dead_letters import formats
+from redrive.brokers.dead_letters.results import store_results
 from redrive.brokers.dead_letters.source import DeadLetterSource
 from redrive.brokers.dead_letters.store import store
 from redrive.brokers.settings import QueueSettings
-from redrive.contrib.celery.letters import store_results, to_dead_letter
+from redrive.contrib.celery.letters import to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.domain.message import QueueMessage
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND

@@ -22,6 +22,7 @@ from redrive.alerts import duty, sending, store
 from redrive.alerts.details import NoticeSettings
 from redrive.alerts.surges.history import FailureHistory
 from redrive.config.alert_target import parse_alert_target
+from redrive.domain.handlers import ALERT_TENANT
 from redrive.domain.hints import HintBuilder
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerError
@@ -84,7 +85,7 @@ def test_fleet_that_scales_to_zero_reports_a_stopped_sequence_and_its_end(app, c
     assert statuses(hooks) == ["opened", "resolved"]
     assert app.operations.verify().problems == ()
     jobs = execute(app.url, "SELECT tenant, payload FROM {s}delivery WHERE handler <> 'job'")
-    assert [(tenant, b"acme" in bytes(payload)) for tenant, payload in jobs] == [(store.TENANT, False)] * 2
+    assert [(tenant, b"acme" in bytes(payload)) for tenant, payload in jobs] == [(ALERT_TENANT, False)] * 2
 
 
 @pytest.mark.critical

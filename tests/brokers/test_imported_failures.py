@@ -15,12 +15,13 @@ from tests.support.reads_support import LEDGERS, OK, START, LedgerHarness, ledge
 from redrive import Redrive
 from redrive.brokers.broker import ReceivedMessage
 from redrive.brokers.dead_letters import formats
+from redrive.brokers.dead_letters.results import store_results
 from redrive.brokers.dead_letters.silent_tasks import reopen_silent_tasks
 from redrive.brokers.dead_letters.source import DeadLetterSource
 from redrive.brokers.dead_letters.store import store
 from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery import FailedTask, capture
-from redrive.contrib.celery.letters import store_results, to_dead_letter
+from redrive.contrib.celery.letters import to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.actor import Actor, Role
 from redrive.domain.celery_message import CAPTURED_VERSION
@@ -225,9 +226,9 @@ def test_replayed_celery_task_counts_only_when_its_worker_reports_a_result(rig: 
     replay = rig.start(canary=3)
     first, second, third = sorted(rig.publish(replay), key=lambda lease: lease.seq)
     rig.report(
-        TaskSuccess("shop.charge", "task-0", first.delivery_id),
+        TaskSuccess("task-0", first.delivery_id, name="shop.charge"),
         task_failure(1, **{"redrive-id": to_text("dlv", second.delivery_id)}),
-        TaskSuccess("shop.other", "a task that copied the header", third.delivery_id),
+        TaskSuccess("a task that copied the header", third.delivery_id, name="shop.other"),
     )
     assert rig.publish(replay) == []
     view = rig.app.plans.show(replay)
@@ -256,7 +257,7 @@ def test_silent_celery_task_is_a_dead_letter_until_its_result_arrives(rig: Failu
         reopen_silent_tasks(rig.ledger, CELERY, threading.Event())
     assert open_letters() == [("t0", "NoResult"), ("t1", "NoResult"), ("t2", "NoResult")]
     rig.report(
-        TaskSuccess("shop.charge", "task-0", first.delivery_id),
+        TaskSuccess("task-0", first.delivery_id, name="shop.charge"),
         task_failure(1, **{"redrive-id": to_text("dlv", second.delivery_id)}),
     )
     assert open_letters() == [("t1", "KeyError"), ("t2", "NoResult")]
@@ -365,7 +366,7 @@ def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> N
     copies = {lease.tenant: lease for lease in rig.publish(replay)}
     assert decode(copies["t0"].payload).body == b"[[0,7],{},{}]"
     rig.report(
-        TaskSuccess("shop.charge", "task-1", copies["t1"].delivery_id),
+        TaskSuccess("task-1", copies["t1"].delivery_id, name="shop.charge"),
         task_failure(2, **{"redrive-id": to_text("dlv", copies["t2"].delivery_id)}),
     )
     rig.publish(replay)

@@ -18,10 +18,11 @@ from tests.support.waiting import until
 from redrive import Redrive
 from redrive.brokers.adapters.sqs import SqsAdapter
 from redrive.brokers.dead_letters import importer
+from redrive.brokers.dead_letters.results import store_results
 from redrive.brokers.dead_letters.source import DeadLetterSource
 from redrive.brokers.settings import parse_queues
 from redrive.contrib.celery import capture
-from redrive.contrib.celery.letters import store_results, to_dead_letter
+from redrive.contrib.celery.letters import to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Rate

@@ -83,4 +83,4 @@ def test_fan_out_to_child_jobs_is_not_reported_as_a_loop_and_other_tenants_canno
 def test_enqueue_loop_with_changing_payloads_is_reported_only_for_longer_chains() -> None:
     links = [JobLink((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
     assert list(find_loops(links[1:])) == []
-    assert [loop[:2] for loop in find_loops(links)] == [("page", ANY_PAYLOAD)]
+    assert [(loop.delivery.destination, loop.alike) for loop in find_loops(links)] == [("handler page", ANY_PAYLOAD)]

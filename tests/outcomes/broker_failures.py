@@ -91,7 +91,8 @@ def _rabbitmq_message(queue, job_id, job, result):
 
 
 def _capture(app, queue, failures):
-    from redrive.contrib.celery.letters import store_results, to_result
+    from redrive.brokers.dead_letters.results import store_results
+    from redrive.contrib.celery.letters import to_result
     from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 
     def report(job_id, job, result):

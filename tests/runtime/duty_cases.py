@@ -142,8 +142,9 @@ def imports(scene):
 def silent_tasks(scene):
     from celery import Celery
 
+    from redrive.brokers.dead_letters.results import store_results
     from redrive.contrib.celery import capture
-    from redrive.contrib.celery.letters import store_results, to_dead_letter
+    from redrive.contrib.celery.letters import to_dead_letter
     from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 
     celery = scene.stack.enter_context(Celery(broker="memory://", set_as_current=False))

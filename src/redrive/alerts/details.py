@@ -9,12 +9,11 @@ from itertools import dropwhile
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
+from redrive.alerts.harm import find_seqs
 from redrive.alerts.notices import DIGEST, SURGE, AlertNotice, shorten
 from redrive.domain.hints import CONNECTION_OPTIONS, PROGRAM
-from redrive.domain.identity import from_text
 from redrive.health.blockers.records import BlockerCode
 from redrive.ledger.queries.criteria import PARAMETERS
-from redrive.ledger.statements import sql
 from redrive.ledger.stats.failures import load_examples
 from redrive.ledger.tx import Tx
 
@@ -110,6 +109,5 @@ def find_example(notice: AlertNotice) -> str | None:
 
 def read_message(tx: Tx, delivery_id: str) -> str | None:
     """Return the start of a delivery's last exception message, if it is stored. It was redacted at that time."""
-    seqs = [seq for (seq,) in tx.rows(sql("identities_among"), (from_text("dlv", delivery_id),))]
-    message = next((message for _, message in load_examples(tx, seqs).values()), None)
+    message = next((message for _, message in load_examples(tx, find_seqs(tx, [delivery_id])).values()), None)
     return message and shorten(" ".join(message.split()), _MAX_MESSAGE)

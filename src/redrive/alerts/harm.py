@@ -47,7 +47,8 @@ def _scopes(handler: str, destination: str, tenant: str, is_endpoint: bool) -> l
     return [scope_id(kind, name, owner) for kind, name in names.items() if name for owner in (None, tenant)]
 
 
-def _seqs(tx: Tx, delivery_ids: Collection[str]) -> list[int]:
+def find_seqs(tx: Tx, delivery_ids: Collection[str]) -> list[int]:
+    """Return the seqs of the deliveries that are known."""
     raw_ids = b"".join(from_text("dlv", text) for text in delivery_ids)
     return [seq for (seq,) in tx.rows(sql("identities_among"), (raw_ids,))] if raw_ids else []
 
@@ -56,7 +57,7 @@ def read_examples(tx: Tx, delivery_ids: Collection[str]) -> dict[str, Example]:
     """Return the deliveries that still exist, by ID."""
     if not delivery_ids:
         return {}
-    rows = tx.rows(sql("alert_examples"), (int_array(tx, _seqs(tx, delivery_ids)),))
+    rows = tx.rows(sql("alert_examples"), (int_array(tx, find_seqs(tx, delivery_ids)),))
     return {
         to_text("dlv", bytes(raw_id)): Example(
             scopes=_scopes(handler, destination, tenant, is_endpoint),
@@ -76,6 +77,6 @@ def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:
 
 def read_outcomes(tx: Tx, period: Sequence[int], examples: Collection[str]) -> list[str]:
     """Return how a period's dead letters with the examples' causes were settled. This scans all dead letters."""
-    rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, _seqs(tx, examples))))
+    rows = tx.rows(sql("alert_dead_outcomes"), (*period, int_array(tx, find_seqs(tx, examples))))
     causes = {FailureCause.of(*failure) for _, is_example, *failure in rows if is_example}
     return sorted({outcome for outcome, _, *failure in rows if outcome and FailureCause.of(*failure) in causes})

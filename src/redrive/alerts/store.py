@@ -32,8 +32,6 @@ from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
 
-TENANT: Final = ALERT_TENANT
-"""The tenant of the notices' jobs."""
 _POLICY: Final = JOBS.overlay(Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m"))
 _TRACKER_ROW: Final = "tracker"
 _DIGEST_JOB: Final = "alert digest"
@@ -107,7 +105,7 @@ class _StoredAlerts:
             notices = [*notices, digest]
         for notice in notices:
             payload = {"alert": notice["id"], "status": notice["status"]}
-            seq = enqueue_notice(ledger, tx, now, handler=ALERT, tenant=TENANT, payload=payload, policy=_POLICY)
+            seq = enqueue_notice(ledger, tx, now, handler=ALERT, tenant=ALERT_TENANT, payload=payload, policy=_POLICY)
             tx.run(sql("alert_notice_save"), (notice["id"], json.dumps(notice), seq))
 
 

@@ -111,7 +111,7 @@ class QueueDepth(NamedTuple):
 class Broker(Protocol):
     """One configured queue, used from one event loop. Connects on first use, and again after a failure.
 
-    Methods raise :class:`BrokerError` unless stated otherwise.
+    Methods raise :class:`BrokerError` unless stated otherwise. Adapters subclass this for its default methods.
     """
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
@@ -139,15 +139,15 @@ class Broker(Protocol):
 
     async def retry_window_s(self) -> float | None:
         """Return the seconds that the broker takes to dead-letter a failing message, or None if it has no such rule."""
-        ...
+        return None
 
     async def dead_letter_sources(self) -> list[str]:
         """Return the queues that dead-letter to the same queue as this one, as far as the broker reveals them."""
-        ...
+        return []
 
     async def hazards(self) -> list[Hazard]:
         """Return the broker's settings that can lose this queue's messages, as far as the broker reveals them."""
-        ...
+        return []
 
     async def setup(self) -> list[str]:
         """Create the missing parts of the queue and its dead-letter path, and return a description of each.

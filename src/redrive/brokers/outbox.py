@@ -43,7 +43,7 @@ class _Attempt(NamedTuple):
 class Outbox:
     """One worker's publisher for one queue. Implements :class:`~redrive.domain.ports.Handler`."""
 
-    def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
+    def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger) -> None:
         self.name = settings.handler
         self.envelope_versions = envelope_versions(settings) | copy_versions(settings)
         self.refusal: Callable[[Lease], Awaitable[Outcome | None]] | None = None
@@ -106,12 +106,12 @@ class Outbox:
         Both are worked out again, because the values stored with the message may be an older version's guess.
         """
         origin = {"queue": "", **(message.origin or {})}
-        dead_letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
+        dead_letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq]))
         if dead_letter := dead_letters.get(lease.seq):
             origin.update(queue=dead_letter.origin, routing_key=dead_letter.routing_key)
         elif self._settings.dead:
             origin["queue"], origin["routing_key"], _ = locate_origin(message, self._source().topology())
-        if self._ledger and self._settings.kind == "bullmq":
+        if self._settings.kind == "bullmq":
             origin["is_id_reused"] = await self._ledger.read(lambda tx: foreign_letters.is_job_id_reused(tx, lease.seq))
         return origin
 
@@ -162,14 +162,8 @@ def _start_attempt(attempt: _Attempt) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def open_outboxes(
-    queues: Iterable[QueueSettings], ledger: Ledger | None = None
-) -> AsyncIterator[dict[str, Outbox]]:
-    """Create a worker's queue publishers, by handler name. Raises :class:`ConfigError` for an unusable queue.
-
-    ``ledger`` helps to find the original queue of a message that was imported from a broker's dead-letter queue.
-    Without it, only the message's headers and ``queues`` are used.
-    """
+async def open_outboxes(queues: Iterable[QueueSettings], ledger: Ledger) -> AsyncIterator[dict[str, Outbox]]:
+    """Create a worker's queue publishers, by handler name. Raises :class:`ConfigError` for an unusable queue."""
     outboxes: dict[str, Outbox] = {}
     for settings in queues:
         outboxes[settings.handler] = Outbox(settings, outboxes, ledger)

@@ -305,16 +305,11 @@ def store_headers(
             raise InvalidInput("use either a password in the URL or an Authorization header, not both", param="url")
         if url.authorization is not None:
             refs[_AUTHORIZATION] = secrets.add(tx, url.authorization)
-        elif current is not None and current.url_credentials and _origin(current.row.url) == _origin(url.address):
+        elif current and current.url_credentials and parse_url(current.row.url).origin == parse_url(url.address).origin:
             refs[_AUTHORIZATION] = dict(current.settings.headers)[_AUTHORIZATION]
         else:
             raise InvalidInput("replace *** in the URL with the user name and password", param="url")
     return tuple(refs.items())
-
-
-def _origin(url: str) -> tuple[str, str, int]:
-    target = parse_url(url)
-    return target.scheme, target.host, target.port
 
 
 def delete_unused_secrets(tx: Tx, secrets: StoredSecrets, settings: DestinationSettings) -> None:

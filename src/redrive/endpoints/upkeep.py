@@ -44,7 +44,7 @@ def check_template(
         )
 
 
-def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.Event | None = None) -> None:
+def adopt_template(ledger: Ledger, template: EndpointTemplate) -> None:
     """Store a starting worker's template, except its catalog, and apply it to every endpoint."""
 
     def write(tx: Tx, now: int) -> None:
@@ -55,7 +55,7 @@ def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.E
             store.save_template(tx, now, merged, SYSTEM_ACTOR)
 
     ledger.transact_sync(write, "operator")
-    _update_endpoints(ledger, template, stop or threading.Event())
+    _update_endpoints(ledger, template, threading.Event())
 
 
 def merge_catalogs(tx: Tx, now: int, specs: Sequence[str]) -> None:

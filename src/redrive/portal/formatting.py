@@ -9,17 +9,14 @@ from typing import Any, Final
 
 from markupsafe import Markup, escape
 
+from redrive.domain.text import plural
+
 MAX_SHOWN_CHARS: Final = 100_000
 """Longer payloads are cut off, and shown without formatting."""
 _MAX_INDENT: Final = 20
 _JSON_TOKEN: Final = re.compile(
     r'(?P<string>"(?:[^"\\]|\\.)*")(?P<key>\s*:)?|(?P<empty>\{\s*\}|\[\s*\])|[{}\[\],]|(?P<literal>[^\s{}\[\],]+)'
 )
-
-
-def count_of(count: int, noun: str) -> str:
-    """Return a number with a noun, such as ``2 events``."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def time_element(unix_us: int) -> Markup:
@@ -66,7 +63,7 @@ def _json_fragments(text: str) -> Iterator[str]:
 
 
 FILTERS: Final[Mapping[str, Callable[..., Any]]] = {
-    "count_of": count_of,
+    "plural": plural,
     "time": time_element,
     "duration": duration,
     "status_line": status_line,

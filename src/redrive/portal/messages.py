@@ -4,9 +4,9 @@ import math
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from redrive.domain.text import plural
 from redrive.errors import InvalidInput, RateLimited, RedriveError
 from redrive.portal import reports
-from redrive.portal.formatting import count_of
 from redrive.portal.reports import Confirmation
 
 
@@ -93,7 +93,7 @@ def explain(error: RedriveError) -> str:
     """
     if isinstance(error, RateLimited):
         wait_s = math.ceil(error.retry_after_s or 60)
-        wait = count_of(wait_s, "second") if wait_s < 60 else count_of(math.ceil(wait_s / 60), "minute")
+        wait = plural(wait_s, "second") if wait_s < 60 else plural(math.ceil(wait_s / 60), "minute")
         return f"Nothing was changed, because your account has made too many requests like this. Try again in {wait}."
     text = error.message
     if error.param in _SUBJECTS and text.startswith(f"{error.param} "):

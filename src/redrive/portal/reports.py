@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
+from redrive.domain.text import plural
 from redrive.endpoints.records import EndpointWait, SendObstacle
-from redrive.portal.formatting import count_of, time_element
+from redrive.portal.formatting import time_element
 
 ACTIONS: Final = ("resumed", "recovered", "resent", "example", "dismissed")
 _ENTRY: Final = re.compile(r"([a-z_]+)\.([0-9]{1,17})")
@@ -52,16 +53,16 @@ def describe(action: str, report: str) -> Confirmation:
     """Return the confirmation of one of :data:`ACTIONS`."""
     numbers = {name: int(number) for name, number in _ENTRY.findall(report)}
     if action == "dismissed":
-        dismissed = count_of(numbers.get("dismissed", 0), "failed event")
+        dismissed = plural(numbers.get("dismissed", 0), "failed event")
         return Confirmation(f"Dismissed {dismissed}. You can still use Resend, or Resend by period.")
     if not numbers:
         return Confirmation(_NOTHING_TO_SEND.get(action, ""))
     wait, sent = _describe_wait(numbers), numbers.get("sent", 0)
-    sentences = [f"{'Queued' if wait else 'Sending'} {count_of(sent, 'event')}." if sent else "No events were sent."]
+    sentences = [f"{'Queued' if wait else 'Sending'} {plural(sent, 'event')}." if sent else "No events were sent."]
     for reason, template in _LEFT_OUT.items():
         if count := numbers.get(reason):
             them, are = ("it", "is") if count == 1 else ("them", "are")
-            sentences.append(template.format(events=count_of(count, "event"), them=them, are=are))
+            sentences.append(template.format(events=plural(count, "event"), them=them, are=are))
     if wait:
         sentences.append(wait)
     if "more" in numbers:

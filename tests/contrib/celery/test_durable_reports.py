@@ -345,7 +345,7 @@ def test_replayed_task_is_not_silent_while_another_importer_holds_its_result(
     site.app.run(burst=True)
     with site.celery.connection_for_write() as connection:
         assert connection.default_channel.queue_purge("reports") == 1
-    reports.add(TaskSuccess("shop.charge", "task-1", from_text("dlv", letter.delivery)))
+    reports.add(TaskSuccess("task-1", from_text("dlv", letter.delivery), name="shop.charge"))
     site.skipped_us = 7200 * 10**6
     with site.backup.connect() as other_importer:
         assert other_importer.receive(site.backup.queue_name, 1)
@@ -538,7 +538,7 @@ def test_replay_gets_an_earlier_releases_success_and_foreign_reports_do_not_hide
     site.app.run(burst=True)
     with site.celery.connection_for_write() as connection:
         connection.default_channel.queue_purge("celery")
-    success = TaskSuccess("shop.charge", "succeeds", letters["succeeds"], at=time.time_ns() // 1000)
+    success = TaskSuccess("succeeds", letters["succeeds"], at=time.time_ns() // 1000, name="shop.charge")
     with site.backup.connect() as transport:
         transport.publish(f"redrive.{site.name}.unsaved", encode_result(success))
         transport.publish(f"redrive.{site.name}.unsaved", encode_result(success, {"queue": "other"}))

@@ -168,8 +168,9 @@ def test_work_enqueued_meanwhile_is_erased_and_later_work_is_reported(rig):
 def test_late_celery_report_is_dropped(rig, caplog):
     from celery import Celery
 
+    from redrive.brokers.dead_letters.results import store_results
     from redrive.contrib.celery import capture
-    from redrive.contrib.celery.letters import store_results, to_dead_letter
+    from redrive.contrib.celery.letters import to_dead_letter
     from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 
     def report_failure(tenant, at):

@@ -17,6 +17,7 @@ from redrive.brokers.adapters.bullmq_states import read_statuses
 from redrive.brokers.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.brokers.adapters.redis_connection import create_client, persistence_hazards, translate_errors
 from redrive.brokers.broker import (
+    Broker,
     BrokerError,
     BrokerJob,
     BrokerJobState,
@@ -74,7 +75,7 @@ version, but BullMQ 5 never leaves a backlog in the wait list of a paused queue.
 """
 
 
-class BullMqAdapter:
+class BullMqAdapter(Broker):
     """Implements :class:`~redrive.brokers.broker.Broker`. Only failed jobs can be received, and they stay in Redis."""
 
     def __init__(self, settings: QueueSettings) -> None:
@@ -273,13 +274,6 @@ class BullMqAdapter:
             pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).exists(self._key("meta"))
             *waiting_counts, failed_count, _ = replies = await pipeline.execute()
         return QueueDepth(sum(waiting_counts), failed_count) if any(replies) else QueueDepth(None, None)
-
-    async def retry_window_s(self) -> float | None:
-        """Return None: BullMQ has no queue-wide rule for how long a failing job is retried."""
-        return None
-
-    async def dead_letter_sources(self) -> list[str]:
-        return []
 
     async def hazards(self) -> list[Hazard]:
         return await persistence_hazards(self._client, self._failures)

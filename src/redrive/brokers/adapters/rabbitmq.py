@@ -16,6 +16,7 @@ from redrive.brokers.adapters.amqp import UNROUTABLE, AmqpChannel, AmqpConnectio
 from redrive.brokers.adapters.failures import blocked_outcome
 from redrive.brokers.broker import (
     BATCH_BYTES,
+    Broker,
     BrokerError,
     Hazard,
     OutgoingMessage,
@@ -48,7 +49,7 @@ _LATE_CONFIRM_S: Final = 60.0
 """Seconds for which a confirm that arrived after an alarm awaits its message's retry, which another worker may run."""
 
 
-class RabbitMqAdapter:
+class RabbitMqAdapter(Broker):
     """Implements :class:`~redrive.brokers.broker.Broker`."""
 
     def __init__(self, settings: QueueSettings) -> None:
@@ -245,12 +246,6 @@ class RabbitMqAdapter:
         async with self._connection.temporary(queue) as channel:
             (frame,) = await channel.call("queue_declare", queue, passive=True)
         return QueueActivity(ready=int(frame.method.message_count), consumers=int(frame.method.consumer_count))
-
-    async def retry_window_s(self) -> float | None:
-        return None
-
-    async def dead_letter_sources(self) -> list[str]:
-        return []
 
     async def hazards(self) -> list[Hazard]:
         settings, hazards = self._settings, []

@@ -17,6 +17,7 @@ from redrive.brokers.adapters.failures import BrokerErrorFactory
 from redrive.brokers.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
 from redrive.brokers.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
 from redrive.brokers.broker import (
+    Broker,
     BrokerError,
     ClaimRefused,
     Hazard,
@@ -38,7 +39,7 @@ _TRIM_ADVICE: Final = "raise MAXLEN, or trim with MINID only up to the oldest en
 _log = logging.getLogger("redrive.bridge")
 
 
-class RedisStreamAdapter:
+class RedisStreamAdapter(Broker):
     """Implements :class:`~redrive.brokers.broker.StreamBroker`. Never deletes entries, which other groups may need."""
 
     def __init__(self, settings: QueueSettings) -> None:
@@ -213,13 +214,6 @@ class RedisStreamAdapter:
         counted_groups = [group for name, group in groups.items() if name == settings.group or not settings.consume]
         lags = [length if group.get("lag") is None else group["lag"] for group in counted_groups]
         return QueueDepth(min(max(lags, default=length), length), dead_count)
-
-    async def retry_window_s(self) -> float | None:
-        """Return None, because Redis never dead-letters a failing message by itself."""
-        return None
-
-    async def dead_letter_sources(self) -> list[str]:
-        return []
 
     async def hazards(self) -> list[Hazard]:
         hazards, stream = await persistence_hazards(self._client, self._failures), self._settings.queue

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from redrive.brokers.broker import Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.brokers.broker import Broker, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.domain.outcome import DELIVERED, Outcome
 
 
-class SandboxBroker:
+class SandboxBroker(Broker):
     """Confirms and discards every message. Implements :class:`~redrive.brokers.broker.Broker`."""
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
@@ -23,15 +23,6 @@ class SandboxBroker:
 
     async def depth(self) -> QueueDepth:
         return QueueDepth(0, 0)
-
-    async def retry_window_s(self) -> float | None:
-        return None
-
-    async def dead_letter_sources(self) -> list[str]:
-        return []
-
-    async def hazards(self) -> list[Hazard]:
-        return []
 
     async def setup(self) -> list[str]:
         return []

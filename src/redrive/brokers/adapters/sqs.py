@@ -18,8 +18,8 @@ from botocore.config import Config
 from redrive.brokers.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.brokers.broker import (
     BATCH_BYTES,
+    Broker,
     BrokerError,
-    Hazard,
     OutgoingMessage,
     QueueDepth,
     QueueMissing,
@@ -48,7 +48,7 @@ class _BatchEntry(NamedTuple):
     size: int
 
 
-class SqsAdapter:
+class SqsAdapter(Broker):
     """Implements :class:`~redrive.brokers.broker.Broker`."""
 
     def __init__(self, settings: QueueSettings) -> None:
@@ -236,10 +236,6 @@ class SqsAdapter:
                 return []
             raise
         return [source.rpartition("/")[2] for source in response.get("queueUrls", ())]
-
-    async def hazards(self) -> list[Hazard]:
-        """Return the broker settings that can lose messages. None are checked for SQS."""
-        return []
 
     async def setup(self) -> list[str]:
         queue, dead = self._settings.queue, self._settings.dead

@@ -93,7 +93,7 @@ class _Import(Duty):
     async def _run(self, final: bool) -> DutyResult:
         if self._importer is None:
             is_needed = self._queues[self._name].auto_import or await self._is_registered()
-            if not (is_needed and await self._acquire_importer_role(self._source, TAKEOVER_S)):
+            if not (is_needed and await self._acquire_importer_role(TAKEOVER_S)):
                 return IDLE
             self._importer = Importer(self._ledger, self._source, SYSTEM_ACTOR)
         try:
@@ -107,7 +107,7 @@ class _Import(Duty):
 
     async def _import(self, importer: Importer, final: bool) -> DutyResult:
         """Import a batch. BullMQ returns imported jobs again, so a ``final`` run reads on to a new one or the end."""
-        is_watched = await self._renew_and_check_replay(self._source)
+        is_watched = await self._renew_and_check_replay()
         if not (is_watched or any(queue.auto_import for queue in self._source.origins)):
             return DutyResult(again_s=CHECK_INTERVAL_S)
         imported_count = importer.counts["imported"]
@@ -135,11 +135,10 @@ class _Import(Duty):
     async def _is_registered(self) -> bool:
         return self._name in await self._ledger.read(foreign_letters.queues)
 
-    async def _renew_and_check_replay(self, source: DeadLetterSource) -> bool:
+    async def _renew_and_check_replay(self) -> bool:
         """Renew the importer role and the recorded settings, and return whether a replay is watching the source."""
-        await self._acquire_importer_role(
-            source, _RENEW_S
-        )  # after a long stall there may be two importers, which is safe
+        source = self._source
+        await self._acquire_importer_role(_RENEW_S)  # after a long stall there may be two importers, which is safe
         if time.monotonic() >= self._register_at:
             await register(self._ledger, source)
             self._register_at = time.monotonic() + _REGISTER_S
@@ -155,6 +154,6 @@ class _Import(Duty):
 
         return await self._ledger.read(query)
 
-    async def _acquire_importer_role(self, source: DeadLetterSource, seconds: float) -> bool:
-        """Try to become the one worker that imports from ``source``. Succeeds if none has done so for ``seconds``."""
-        return await in_thread(lambda stop: try_win_election(self._ledger, f"import {source.key}", seconds))()
+    async def _acquire_importer_role(self, seconds: float) -> bool:
+        """Try to become the one worker that imports from the source. Succeeds if none has done so for ``seconds``."""
+        return await in_thread(lambda stop: try_win_election(self._ledger, f"import {self._source.key}", seconds))()

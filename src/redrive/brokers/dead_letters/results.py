@@ -2,7 +2,8 @@
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 from redrive.brokers.dead_letters.evidence import to_label
 from redrive.brokers.dead_letters.formats import BrokerDeadLetter
@@ -23,10 +24,12 @@ from redrive.ledger.tx import Tx
 _ACTOR: Final = "celery"
 
 
-class TaskCompletion(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class TaskCompletion:
     """The success of a Celery task that may have a dead letter, now or later."""
 
-    task_id: str
+    id: str
+    """The task ID."""
     delivery_id: bytes | None = None
     """The dead letter that was replayed, if any."""
     fingerprint: str | None = None
@@ -61,7 +64,7 @@ def close_completed_jobs(tx: Tx, now: int, queue_name: str, seqs: Collection[int
 
 def _store_completions(tx: Tx, now: int, queue: QueueSettings, completions: Sequence[TaskCompletion]) -> None:
     prefer_index_scans(tx)
-    candidates = foreign_tasks.find_candidates(tx, (to_label(completion.task_id) or "" for completion in completions))
+    candidates = foreign_tasks.find_candidates(tx, (to_label(completion.id) or "" for completion in completions))
     # The task ID must match, because an application can copy the redrive-id header to other tasks.
     by_ids = {
         (row.task_id, bytes(row.delivery_id)): row for row in candidates if row.delivery_id and row.queue == queue.name
@@ -69,7 +72,7 @@ def _store_completions(tx: Tx, now: int, queue: QueueSettings, completions: Sequ
     replayed = {
         completion: row
         for completion in completions
-        if (row := by_ids.get((to_label(completion.task_id) or "", completion.delivery_id or b"")))
+        if (row := by_ids.get((to_label(completion.id) or "", completion.delivery_id or b"")))
     }
     replayed_seqs = {row.seq for row in replayed.values()}
     task_letters.record_replay_successes(tx, now, replayed_seqs)

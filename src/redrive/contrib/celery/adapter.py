@@ -12,7 +12,7 @@ from kombu.common import maybe_declare
 from kombu.exceptions import ChannelError, EncodeError, SerializerNotInstalled
 
 from redrive.brokers.adapters.failures import INVALID, BrokerErrorFactory
-from redrive.brokers.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.brokers.broker import Broker, BrokerError, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.messages import from_stored, route_of
 from redrive.contrib.celery.reports import TaskRoute
@@ -44,7 +44,7 @@ def _publish(channel: Any, message: QueueMessage, route: TaskRoute) -> bool:
     return not returns
 
 
-class CeleryAdapter:
+class CeleryAdapter(Broker):
     """Implements :class:`~redrive.brokers.broker.Broker`. It only publishes: Celery's workers report failures."""
 
     def __init__(self, celery_app: Any, settings: QueueSettings) -> None:
@@ -165,15 +165,6 @@ class CeleryAdapter:
 
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         """Do nothing, because no message is ever received."""
-
-    async def retry_window_s(self) -> float | None:
-        return None
-
-    async def dead_letter_sources(self) -> list[str]:
-        return []
-
-    async def hazards(self) -> list[Hazard]:
-        return []
 
     async def setup(self) -> list[str]:
         return []

@@ -103,8 +103,7 @@ def _hash(*parts: object) -> str:
 
 def encode_result(result: TaskResult, owner: dict[str, Any] | None = None) -> bytes:
     """Encode a result. Only add fields to this format, because results wait in the broker across upgrades."""
-    document = {"success": result._asdict()} if isinstance(result, TaskSuccess) else {"failure": asdict(result)}
-    document["owner"] = owner or {}
+    document = {"success" if isinstance(result, TaskSuccess) else "failure": asdict(result), "owner": owner or {}}
     return json.dumps(document, default=lambda value: {"$bytes": b64encode(value).decode()}).encode()
 
 
@@ -112,9 +111,7 @@ def decode_result(body: bytes) -> TaskResult:
     """Decode a result of any release. A task's data is inside strings, so it is never taken for the bytes marker."""
     document = json.loads(body, object_hook=lambda value: b64decode(value["$bytes"]) if "$bytes" in value else value)
     if "success" in document:
-        return TaskSuccess(
-            **{name: value for name, value in document["success"].items() if name in TaskSuccess._fields}
-        )
+        return TaskSuccess(**_known_fields(TaskSuccess, document["success"]))
     values = _known_fields(BrokerDeadLetter, document["failure"])
     values["reason"] = Category(values["reason"])
     values["failure"] = ConsumerFailure(**_known_fields(ConsumerFailure, values["failure"]))

@@ -6,16 +6,14 @@ import logging
 import os
 import sys
 import uuid
-from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from dataclasses import replace
 from functools import lru_cache, partial
 from pathlib import PurePath
 from typing import Final
 
 from redrive.brokers.dead_letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
 from redrive.brokers.dead_letters.formats import BrokerDeadLetter, parse_delivery_id
-from redrive.brokers.dead_letters.results import TaskCompletion
-from redrive.brokers.dead_letters.results import store_results as store_task_results
 from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.messages import decode_json, decode_payload, headers_of, split_body, to_stored
 from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskMessage, TaskReport, TaskSuccess
@@ -25,9 +23,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
 from redrive.domain.task_identity import fingerprint
 from redrive.domain.trace_text import location_in, parse_python, short_path
-from redrive.ledger.base import Ledger
 from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
-from redrive.ledger.tx import Tx
 from redrive.worker.error_details import application_path
 
 _log = logging.getLogger("redrive.celery")
@@ -44,7 +40,7 @@ def to_result(
     if report.message is None:
         return report
     stored, _ = to_stored(report.message, queue.queue)
-    return report._replace(fingerprint=fingerprint(stored), tenant=_find_tenant(report.message, tenant), message=None)
+    return replace(report, fingerprint=fingerprint(stored), tenant=_find_tenant(report.message, tenant), message=None)
 
 
 def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFunction | None) -> BrokerDeadLetter:
@@ -77,29 +73,6 @@ def to_dead_letter(failure: TaskFailure, queue: QueueSettings, tenant: TenantFun
         is_rerun=failure.is_redelivered,
         returns_by=failure.at + failure.redelivery_us if failure.redelivery_us and failure.stays_in_broker else None,
     )
-
-
-def store_results(
-    tx: Tx,
-    now: int,
-    ledger: Ledger,
-    queue: QueueSettings,
-    results: Sequence[BrokerDeadLetter | TaskSuccess | TaskCompletion],
-) -> Counter[str]:
-    """Store reports with :func:`redrive.brokers.dead_letters.results.store_results`."""
-    converted = [
-        TaskCompletion(
-            task_id=result.id,
-            delivery_id=result.delivery_id,
-            fingerprint=result.fingerprint,
-            tenant=result.tenant,
-            at=result.at,
-        )
-        if isinstance(result, TaskSuccess)
-        else result
-        for result in results
-    ]
-    return store_task_results(tx, now, ledger, queue, converted)
 
 
 def find_tenants(tenant: TenantFunction | None, message: QueueMessage) -> set[str]:

@@ -10,10 +10,10 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.brokers.broker import BrokerError, ClaimRefused, QueueDepth, ReceivedMessage
+from redrive.brokers.dead_letters.results import store_results
 from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import SHARED, BrokerBackup, decode_result
-from redrive.contrib.celery.letters import store_results
 from redrive.contrib.celery.reports import TaskSuccess
 from redrive.contrib.celery.transports import ReportTransport, connect
 from redrive.domain.message import QueueMessage

@@ -6,6 +6,8 @@ from dataclasses import KW_ONLY, dataclass, field
 from types import CodeType
 from typing import Any, NamedTuple
 
+from redrive.brokers.dead_letters.results import TaskCompletion
+
 
 @dataclass(frozen=True, slots=True)
 class TaskCall:
@@ -102,27 +104,18 @@ class TaskFailure(TaskMessage):
     stays_in_broker: bool = False
 
 
-class TaskSuccess(NamedTuple):
-    """The success of a task that may have a dead letter.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TaskSuccess(TaskCompletion):
+    """A task's success, as its worker reports it.
 
     Attributes:
         name: The task's name.
-        id: The task ID.
-        delivery_id: The delivery that replayed the task, if any.
         size: Approximate size in bytes.
-        at: Time of the success, in microseconds UTC.
-        tenant: The tenant that the task would get if it failed.
-        fingerprint: Identifies the task across its runs.
         message: The task's message, until ``tenant`` and ``fingerprint`` have been derived from it.
     """
 
     name: str
-    id: str
-    delivery_id: bytes | None
     size: int = 0
-    at: int | None = None
-    tenant: str = "default"
-    fingerprint: str | None = None
     message: TaskMessage | None = None
 
 

@@ -13,10 +13,11 @@ from typing import Final
 
 from redrive.app import Redrive
 from redrive.brokers.dead_letters.readers import has_reports_queue
+from redrive.brokers.dead_letters.results import store_results
 from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.backup import BrokerBackup, TaskResult
 from redrive.contrib.celery.import_thread import ImportThread, open_own_ledger
-from redrive.contrib.celery.letters import TenantFunction, store_results, to_result
+from redrive.contrib.celery.letters import TenantFunction, to_result
 from redrive.contrib.celery.reports import TaskFailure, TaskReport
 from redrive.errors import RedriveError
 from redrive.process import fork

@@ -22,31 +22,18 @@ def default_to_file() -> None:
         test["NAME"] = str(temporary_database())
 
 
-def keep_clones_in_files() -> None:
-    """Make each parallel test process use its SQLite clone directly, as it does after a fork.
-
-    With ``forkserver`` and ``spawn``, Django would copy the clone into memory, where the ledger cannot share it.
-    """
+def follow_clones() -> None:
+    """Let each parallel test process run workers on its clone of the test database."""
     creation = app.connection.creation
-    if app.connection.vendor == "sqlite":
-        creation.setup_worker_connection = partial(_connect_to_clone, creation, creation.setup_worker_connection)
+    creation.setup_worker_connection = partial(_connect_to_clone, creation, creation.setup_worker_connection)
 
 
 def _connect_to_clone(creation: Any, default: Callable[[int], None], worker_id: int) -> None:
-    if creation.connection.is_in_memory_db():
-        default(worker_id)
-    else:
+    if creation.connection.vendor == "sqlite" and not creation.connection.is_in_memory_db():
+        # With forkserver and spawn, Django would copy the clone into memory, where the ledger cannot share it.
         BaseDatabaseCreation.setup_worker_connection(creation, worker_id)
-
-
-def declare_clones_original() -> None:
-    """Let each parallel test process run workers on its clone of the test database."""
-    creation = app.connection.creation
-    creation.setup_worker_connection = partial(_connect_and_declare, creation.setup_worker_connection)
-
-
-def _connect_and_declare(connect: Callable[[int], None], worker_id: int) -> None:
-    connect(worker_id)
+    else:
+        default(worker_id)
     with suppress(RedriveError):  # a run whose tests use no database has no ledger
         declare_original()
 
@@ -85,19 +72,10 @@ def follow_flushes(connection: Any, **_: object) -> None:
 
 
 def _flush_and_empty(flush_tables: Callable[[list[str]], None], alias: str, statements: list[str]) -> None:
+    """Flush a database as ``TransactionTestCase`` does, and empty its test ledger if that was used."""
     flush_tables(statements)
-    empty_after_flush(alias)
-
-
-def empty_after_flush(using: str, plan: object = None, **_: object) -> None:
-    """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database. A ``plan`` is no flush."""
-    is_flush = using == app.config.database and plan is None
-    if (
-        is_flush
-        and app.has_test_database
-        and app.was_used
-        and not (AppInternals(app).is_sandboxed or app.current_transaction())
-    ):
+    is_used = alias == app.config.database and app.has_test_database and app.was_used
+    if is_used and not (AppInternals(app).is_sandboxed or app.current_transaction()):
         app.close()
         opening.drop(app.url)
         app.init()

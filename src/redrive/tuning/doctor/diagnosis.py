@@ -25,6 +25,11 @@ class ProblemGroup:
     of_destination: bool
     """Whether the findings concern the whole destination rather than one delivery."""
 
+    @classmethod
+    def of(cls, subject: str, count: int, finding: DoctorFinding) -> ProblemGroup:
+        """Describe a problem of a whole destination, handler, plan or policy, which has no example delivery."""
+        return cls((finding,), LoggedDelivery("", subject, ()), count, 0, of_destination=True)
+
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:

@@ -4,12 +4,12 @@ The ledger does not store the producer of a delivery. It does store the producer
 and payload hash of each delivery. That is enough, because ordinary work does not regularly arrive twice within seconds.
 """
 
-import itertools
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.tuning.doctor.rules import APART_US, MIN_DELIVERIES, TWINS_US, DoctorFinding, Rule, join_truncated
+from redrive.tuning.doctor.diagnosis import ProblemGroup
+from redrive.tuning.doctor.rules import MIN_DELIVERIES, TWINS_US, DoctorFinding, Rule, find_twins, join_truncated
 
 _MIN_PAIRS: Final = 3
 
@@ -25,17 +25,9 @@ class AcceptedDelivery(NamedTuple):
     """Payload hash, or '' for an empty payload."""
 
 
-class DuplicateEnqueue(NamedTuple):
-    """A destination whose work is enqueued twice."""
-
-    to: str
-    deliveries: int
-    finding: DoctorFinding
-
-
 def find_duplicates(
     accepted: Iterable[AcceptedDelivery], repeats: Mapping[int, tuple[int, str]], schedules: Collection[str]
-) -> Iterator[DuplicateEnqueue]:
+) -> Iterator[ProblemGroup]:
     """Find work enqueued twice. ``repeats`` maps a delivery to the time and producer of its first duplicate."""
     by_destination: dict[str, list[AcceptedDelivery]] = defaultdict(list)
     for job in accepted:
@@ -50,10 +42,10 @@ def find_duplicates(
                 f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, "
                 f"the second time by {join_truncated(names)}"
             )
-            yield DuplicateEnqueue(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
+            yield ProblemGroup.of(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
         pairs = sorted(_duplicate_pairs(jobs))
         if len(pairs) >= _MIN_PAIRS and _is_large_majority(2 * len(pairs), jobs):
-            yield DuplicateEnqueue(destination, 2 * len(pairs), _duplicate_finding(pairs, schedules))
+            yield ProblemGroup.of(destination, 2 * len(pairs), _duplicate_finding(pairs, schedules))
 
 
 def _is_large_majority(count: int, jobs: Sequence[AcceptedDelivery]) -> bool:
@@ -67,12 +59,7 @@ def _duplicate_pairs(jobs: Iterable[AcceptedDelivery]) -> Iterator[tuple[Accepte
         if job.payload:
             by_payload[job.payload].append(job)
     for runs in by_payload.values():
-        runs.sort(key=lambda job: (job.at, job.seq))
-        for index, (job, next_job) in enumerate(itertools.pairwise(runs)):
-            has_gap_before = index == 0 or job.at - runs[index - 1].at >= APART_US
-            has_gap_after = index + 2 == len(runs) or runs[index + 2].at - next_job.at >= APART_US
-            if next_job.at - job.at <= TWINS_US and has_gap_before and has_gap_after:
-                yield job, next_job
+        yield from find_twins(sorted(runs, key=lambda job: (job.at, job.seq)))
 
 
 def _duplicate_finding(

@@ -63,7 +63,12 @@ class AttemptSeries:
 
     def first(self, field: str) -> str:
         """Return the first non-empty value of a field among the entries."""
-        return next((value for entry in self.entries if (value := getattr(entry, field))), "")
+        return _first_value(self.entries, field)
+
+    def describe_release_change(self, previous: AttemptSeries) -> str:
+        """Describe how the release differs from that of an earlier series. Return '' if it is equal or unknown."""
+        old, new = previous.first("release"), self.first("release")
+        return f"release changed from {old} to {new}" if old and new and old != new else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,16 +258,13 @@ def _build_jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
             target_entries = [
                 entry for entry in dict.fromkeys(job_entries) if not has_several or entry.destination == destination
             ]
-            runs = list(_split_at_restarts(target_entries))
-            budgets = [
-                _build_budget(run, SeriesReason.FIRST if index == 0 else opened)
-                for index, (run, opened) in enumerate(runs)
-            ]
+            budgets = [_build_budget(run, opened) for run, opened in _split_at_restarts(target_entries)]
+            event, payload = _first_value(target_entries, "event"), _first_value(target_entries, "payload")
+            yield _LoggedJob(job_id, event, destination, payload, budgets)
 
-            def first_value(field: str, target_entries: list[LogEntry] = target_entries) -> str:
-                return next((value for entry in target_entries if (value := getattr(entry, field))), "")
 
-            yield _LoggedJob(job_id, first_value("event"), destination, first_value("payload"), budgets)
+def _first_value(entries: Iterable[LogEntry], field: str) -> str:
+    return next((value for entry in entries if (value := getattr(entry, field))), "")
 
 
 def _split_at_restarts(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEntry], SeriesReason]]:

@@ -24,14 +24,14 @@ from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, 
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
 from redrive.ledger.tables import destinations, replay_plans
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Row, Tx
 from redrive.tuning.doctor.advice import AdviceTarget, chosen_again, with_advice
 from redrive.tuning.doctor.diagnosis import Diagnosis, ProblemGroup, examine
 from redrive.tuning.doctor.duplicates import AcceptedDelivery, find_duplicates
 from redrive.tuning.doctor.entry import LogEntry, LogStep
-from redrive.tuning.doctor.history import LoggedDelivery
 from redrive.tuning.doctor.loops import JobLink, find_loops
-from redrive.tuning.doctor.rules import DoctorFinding, Rule, clock
+from redrive.tuning.doctor.rules import DoctorFinding, Rule
 
 _DEFAULT_TENANT: Final = "default"  # the tenant used when none is given
 MAX_EXAMINED: Final = 10_000
@@ -54,9 +54,7 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
             return Diagnosis(0, now, now, 0, 0, tuple(_find_stuck_plans(tx, now)), ())
         origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
         loop_suspects = _find_loops(rows, {seq: bytes(parent) for seq, parent, _ in origins if parent})
-        reusable_seqs = {
-            seq for seq, _, if_pending in origins if if_pending
-        }  # their keys and payloads are meant to recur
+        reusable_seqs = {seq for seq, _, if_pending in origins if if_pending}  # their keys and payloads may recur
         names = ScopeFormatter(tx)
         names.load({Gate(GateKind.DESTINATION, row[4]) for row in rows if row[4]})
         labelled = {_label(names, *row[2:5]): (row[2], row[4]) for row in reversed(rows)}
@@ -80,13 +78,7 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
 def with_stranded_archives(diagnosis: Diagnosis, problems: Iterable[tuple[str, str, str]]) -> Diagnosis:
     """Add sweep archives that will not be erased, each given as its policy, the cause and a hint."""
     groups = (
-        ProblemGroup(
-            (DoctorFinding(Rule.STRANDED_ARCHIVE, cause, hint),),
-            LoggedDelivery("", f"policy {policy}", ()),
-            0,
-            0,
-            of_destination=True,
-        )
+        ProblemGroup.of(f"policy {policy}", 0, DoctorFinding(Rule.STRANDED_ARCHIVE, cause, hint))
         for policy, cause, hint in problems
     )
     return replace(diagnosis, suspects=(*groups, *diagnosis.suspects))
@@ -167,8 +159,7 @@ def _find_loops(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Prob
         for seq, job, handler, _, _, _, payload, *_ in rows
         if handler not in SWEEPS
     ]
-    for handler, count, finding in find_loops(links):
-        yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), count, 0, of_destination=True)
+    return find_loops(links)
 
 
 def _find_duplicates(
@@ -184,8 +175,7 @@ def _find_duplicates(
     for seq, at, producer in tx.rows(sql("doctor_repeats"), (rows[-1][0], _MAX_ATTEMPTS)):
         duplicates[seq] = min((at, producer), duplicates.get(seq, (at, producer)))
     schedules = [name for (name,) in tx.rows(sql("doctor_schedules"), (MAX_EXAMINED,))]
-    for destination, count, finding in find_duplicates(accepted, duplicates, schedules):
-        yield ProblemGroup((finding,), LoggedDelivery("", destination, ()), count, 0, of_destination=True)
+    return find_duplicates(accepted, duplicates, schedules)
 
 
 def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
@@ -203,9 +193,7 @@ def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
         finding = DoctorFinding(
             Rule.NO_WORKER, evidence, "redrive worker versions" if live_workers else "redrive worker"
         )
-        yield ProblemGroup(
-            (finding,), LoggedDelivery("", f"handler {handler}", ()), waiting_count, 0, of_destination=True
-        )
+        yield ProblemGroup.of(f"handler {handler}", waiting_count, finding)
 
 
 def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
@@ -215,9 +203,7 @@ def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
         dead_count = tx.rows(sql("doctor_left"), (view.number,))[0][0] if reason else 0
         if reason is not None and dead_count:
             finding = DoctorFinding(Rule.STUCK_PLAN, *reason)
-            yield ProblemGroup(
-                (finding,), LoggedDelivery("", f"plan {view.id}", ()), dead_count, 0, of_destination=True
-            )
+            yield ProblemGroup.of(f"plan {view.id}", dead_count, finding)
 
 
 def _stuck_reason(tx: Tx, view: ReplayView, now: int) -> tuple[str, str] | None:
@@ -227,18 +213,18 @@ def _stuck_reason(tx: Tx, view: ReplayView, now: int) -> tuple[str, str] | None:
         if now - view.expires_at >= DAY:
             return None
         cause = "its approval expired" if approval_ended else "it expired"
-        return f"{cause} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
+        return f"{cause} at {format_utc(view.expires_at)}, before the replay finished", chosen_again(view.selection)
     if view.awaits_approval and 2 * now > view.created_at + view.expires_at:  # past half of its lifetime
-        period_text = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
+        period_text = f"since {format_utc(view.created_at)}, expires at {format_utc(view.expires_at)}"
         return f"awaiting approval {period_text}", f"redrive replay approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
-        reason = f"halted since {clock(since)}: {view.decided_why}"
+        reason = f"halted since {format_utc(since)}: {view.decided_why}"
         if command := replay_plans.build_failed_command(view, find_replay_option(tx, view.number)):
             reason += f"; resuming skips the deliveries that failed again, so recover those first ({command})"
         return reason, f"redrive resume {view.id} --reason ..."
     # Dividing nanoseconds by 500 gives twice the expected duration, in microseconds.
     if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
-        reason = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
+        reason = f"releasing since {format_utc(since)}, more than twice as long as expected at its rate"
         return reason, f"redrive replay watch {view.id}"
     return None

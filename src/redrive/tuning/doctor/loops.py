@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.identity import to_text
+from redrive.tuning.doctor.diagnosis import ProblemGroup
 from redrive.tuning.doctor.rules import DoctorFinding, Rule
 
 SAME_PAYLOAD: Final = 5
@@ -22,7 +23,7 @@ class JobLink(NamedTuple):
     payload_hash: bytes
 
 
-def find_loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFinding]]:
+def find_loops(links: Sequence[JobLink]) -> Iterator[ProblemGroup]:
     """Yield each looping handler with the number of its jobs in its longest chain, and the finding."""
     longest_chains: dict[str, tuple[int, int, bytes]] = {}
     for link, job_count, same_count in _repetitions(links):
@@ -32,11 +33,8 @@ def find_loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFindi
     for handler, (job_count, same_count, last_job) in sorted(longest_chains.items()):
         payload_text = f"{same_count:,} with the same payload" if same_count > 1 else "with changing payloads"
         evidence = f"re-enqueues itself: a chain of {job_count:,} jobs, {payload_text}, each with a new retry budget"
-        yield (
-            handler,
-            job_count,
-            DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive show {to_text('dlv', last_job)}"),
-        )
+        finding = DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive show {to_text('dlv', last_job)}")
+        yield ProblemGroup.of(f"handler {handler}", job_count, finding)
 
 
 def _repetitions(links: Sequence[JobLink]) -> Iterator[tuple[JobLink, int, int]]:

@@ -5,10 +5,10 @@ import itertools
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from typing import Final
+from typing import Final, Protocol
 
 from redrive.domain.units import SECOND
+from redrive.ledger.times import format_utc
 from redrive.tuning.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
 from redrive.tuning.doctor.keys import describe_difference
 
@@ -104,11 +104,9 @@ def _check_attempts_rise(delivery: LoggedDelivery) -> str | None:
 def _check_no_limit(delivery: LoggedDelivery) -> str | None:
     """Report a job that has no attempt limit in the log and exceeded the default limits of common queues."""
     attempts = max((series.highest for series in delivery.budgets if series.allowed is None), default=0)
-    return (
-        f"one ID reached attempt {attempts:,}, and the log shows no attempt limit"
-        if attempts > DEFAULT_MAX_ATTEMPTS
-        else None
-    )
+    if attempts <= DEFAULT_MAX_ATTEMPTS:
+        return None
+    return f"one ID reached attempt {attempts:,}, and the log shows no attempt limit"
 
 
 def _check_several_ids(delivery: LoggedDelivery) -> str | None:
@@ -139,15 +137,12 @@ def _check_count_reset(delivery: LoggedDelivery) -> str | None:
     if not resets:
         return None
     old_budget, new_budget = resets[0]
-    old_release, new_release = old_budget.first("release"), new_budget.first("release")
-    deploy = (
-        f", when the release changed from {old_release} to {new_release}"
-        if old_release and new_release and old_release != new_release
-        else ""
-    )
+    deploy = f", when the {change}" if (change := new_budget.describe_release_change(old_budget)) else ""
     times = "" if len(resets) == 1 else f"{len(resets)} times, first "
     attempt = next(entry.attempt for entry in new_budget.entries if entry.attempt)
-    return f"the attempt number fell {times}from {old_budget.highest} to {attempt} at {clock(new_budget.at)}{deploy}"
+    return (
+        f"the attempt number fell {times}from {old_budget.highest} to {attempt} at {format_utc(new_budget.at)}{deploy}"
+    )
 
 
 def _check_two_producers(delivery: LoggedDelivery) -> str | None:
@@ -160,23 +155,16 @@ def _check_two_producers(delivery: LoggedDelivery) -> str | None:
 def _check_repeated_replay(delivery: LoggedDelivery) -> str | None:
     """Report a delivery that was replayed more than once."""
     replays = [series for series in delivery.budgets if series.opened is SeriesReason.REPLAYED]
-    return f"replayed {len(replays)} times, the last at {clock(replays[-1].at)}" if len(replays) > 1 else None
+    return f"replayed {len(replays)} times, the last at {format_utc(replays[-1].at)}" if len(replays) > 1 else None
 
 
 def _check_age_too_short(delivery: LoggedDelivery) -> str | None:
     """Report a delivery whose next retry was scheduled at or after its expiry."""
-    late_entries = [
-        entry
-        for series in delivery.budgets
-        for entry in series.entries
-        if entry.retry_at is not None and entry.expires_at is not None and entry.retry_at >= entry.expires_at
-    ]
-    expires_at = late_entries[0].expires_at if late_entries else None
-    return (
-        None
-        if expires_at is None
-        else f"it reached its maximum age at {clock(expires_at)}, before the next retry was due"
-    )
+    for series in delivery.budgets:
+        for entry in series.entries:
+            if entry.retry_at is not None and entry.expires_at is not None and entry.retry_at >= entry.expires_at:
+                return f"it reached its maximum age at {format_utc(entry.expires_at)}, before the next retry was due"
+    return None
 
 
 _DELIVERY_RULES: Final[dict[Rule, Callable[[LoggedDelivery], str | None]]] = {
@@ -251,15 +239,7 @@ def _find_duplicate_schedulers(
             delivery_by_budget[id(first_budget)] = delivery
     for runs in by_work.values():
         runs.sort(key=lambda budget: budget.at)
-        # A pair is two nearly simultaneous enqueues by different producers, with no other enqueue close to them.
-        pairs = [
-            (run, next_run)
-            for index, (run, next_run) in enumerate(itertools.pairwise(runs))
-            if run.first("producer") != next_run.first("producer")
-            and next_run.at - run.at <= TWINS_US
-            and (index == 0 or run.at - runs[index - 1].at >= APART_US)
-            and (index + 2 >= len(runs) or runs[index + 2].at - next_run.at >= APART_US)
-        ]
+        pairs = [pair for pair in find_twins(runs) if pair[0].first("producer") != pair[1].first("producer")]
         if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):  # at least 80% of the runs are in a pair
             producers = list(dict.fromkeys(run.first("producer") for pair in pairs for run in pair))
             evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {join_truncated(producers)}"
@@ -269,9 +249,18 @@ def _find_duplicate_schedulers(
             )
 
 
-def clock(us: int) -> str:
-    """Format Unix microseconds as a UTC time, to the second."""
-    return datetime.fromtimestamp(us // SECOND, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
+class _Enqueued(Protocol):
+    @property
+    def at(self) -> int: ...
+
+
+def find_twins[T: _Enqueued](runs: Sequence[T]) -> Iterator[tuple[T, T]]:
+    """Yield the pairs among sorted ``runs`` that were enqueued seconds apart, with no third one nearby."""
+    for index, (run, next_run) in enumerate(itertools.pairwise(runs)):
+        has_gap_before = index == 0 or run.at - runs[index - 1].at >= APART_US
+        has_gap_after = index + 2 == len(runs) or runs[index + 2].at - next_run.at >= APART_US
+        if next_run.at - run.at <= TWINS_US and has_gap_before and has_gap_after:
+            yield run, next_run
 
 
 def join_truncated(names: Sequence[str]) -> str:

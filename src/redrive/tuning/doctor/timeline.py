@@ -32,34 +32,21 @@ def timeline(delivery: LoggedDelivery) -> Iterator[Line]:
 
 def _describe_budget_start(budget: AttemptSeries, previous: AttemptSeries | None) -> str:
     """Describe why a new series of attempts began: a first enqueue, a counter reset, a replay or a new ID."""
-    producer, release = budget.first("producer"), budget.first("release")
+    producer = budget.first("producer")
     producer_text = f", enqueued by {producer}" if producer else ""
     if previous is None:
         return budget.job + producer_text
     if budget.opened is SeriesReason.COUNTED_ANEW:
-        old_release = previous.first("release")
-        deploy = (
-            f", release changed from {old_release} to {release}"
-            if old_release and release and old_release != release
-            else ""
-        )
+        deploy = f", {change}" if (change := budget.describe_release_change(previous)) else ""
         return f"same ID, attempt count reset{deploy}"
     if budget.opened is SeriesReason.REPLAYED:
         return f"a replay{producer_text}" if budget.job == previous.job else f"a replay, {budget.job}{producer_text}"
-    had_failed = previous.failed_at is not None and previous.delivered_at is None and previous.failed_at <= budget.at
-    timing_text = (
-        " after the last one had failed"
-        if had_failed
-        else " after the last one had succeeded"
-        if _succeeded_before(previous, budget)
-        else ""
-    )
+    timing_text = ""
+    if previous.delivered_at is not None and previous.delivered_at <= budget.at:
+        timing_text = " after the last one had succeeded"
+    elif previous.delivered_at is None and previous.failed_at is not None and previous.failed_at <= budget.at:
+        timing_text = " after the last one had failed"
     return f"a new ID{timing_text}, {budget.job}{producer_text}"
-
-
-def _succeeded_before(previous: AttemptSeries, budget: AttemptSeries) -> bool:
-    """Return whether the ``previous`` series of attempts had succeeded when the next series, ``budget``, began."""
-    return previous.delivered_at is not None and previous.delivered_at <= budget.at
 
 
 def _attempt_lines(budget: AttemptSeries) -> Iterator[Line]:
