@@ -50,7 +50,7 @@ def visible_commands(command: Any = None, path: str = "") -> Iterator[tuple[str,
     """Yield each command that can be run."""
     command = command or typer.main.get_command(commands)
     runnable = getattr(command, "default_command", command)
-    if path and (not hasattr(runnable, "commands") or runnable.invoke_without_command):
+    if path and not hasattr(runnable, "commands"):
         yield path, runnable
     for name, child in getattr(command, "commands", {}).items():
         yield from visible_commands(child, f"{path} {name}".strip())

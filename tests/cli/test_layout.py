@@ -9,14 +9,13 @@ import typer
 from tests.support.commands import app
 from typer.testing import CliRunner
 
-from redrive.cli.main import lazy_application
 from redrive.ledger.queries.criteria import PARAMETERS
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
 
 
 def invoke(arguments: str, **env: str) -> Any:
-    return CliRunner().invoke(lazy_application(), shlex.split(arguments), env={"COLUMNS": "200", "TERM": "dumb", **env})
+    return CliRunner().invoke(app, shlex.split(arguments), env={"COLUMNS": "200", "TERM": "dumb", **env})
 
 
 @pytest.mark.parametrize(

@@ -1,16 +1,20 @@
-"""The application that loads commands on demand behaves like the complete one."""
+"""The index of commands, from which they are loaded on demand, agrees with their modules."""
 
+import importlib
+import inspect
+import pkgutil
+import re
 import shlex
 from typing import Any
 
 import pytest
 import typer
-from tests.support.commands import app
+from tests.support.commands import COMMANDS, app
 from typer.testing import CliRunner
 
+from redrive.cli import commands
 from redrive.cli.command import COMMON_SETTINGS, setting_options
 from redrive.cli.command_index import MODULES, SUMMARIES
-from redrive.cli.main import application, lazy_application
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
 
@@ -21,9 +25,16 @@ def invoke(cli: typer.Typer, arguments: str, **env: str) -> tuple[int, str, str]
 
 
 def test_static_cli_help_index_matches_the_summary_of_every_registered_command() -> None:
-    assert {command.name for command in (*app.registered_commands, *app.registered_groups)} == set(MODULES)
     visible = {name: command for name, command in ROOT_COMMAND.commands.items() if not command.hidden}
     assert {name: command.help.split("\n\n")[0] for name, command in visible.items()} == SUMMARIES
+
+
+def test_every_command_is_in_the_module_that_the_index_names() -> None:
+    for module in pkgutil.iter_modules(commands.__path__):
+        text = inspect.getsource(importlib.import_module(f"{commands.__name__}.{module.name}"))
+        for path in re.findall(r'^@(?:operation_)?command\(\s*"([^"]+)"', text, re.MULTILINE):
+            assert f"redrive {path}" in COMMANDS
+            assert (MODULES.get(path) or MODULES[path.rpartition(" ")[0]]) == module.name, path
 
 
 def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> None:
@@ -55,23 +66,20 @@ def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> No
         ("show", 2),
     ],
 )
-def test_lazily_loaded_cli_prints_the_same_output_as_the_fully_loaded_one(arguments: str, code: int) -> None:
-    result = invoke(lazy_application(), arguments)
-    assert result == invoke(app, arguments)
-    assert result[0] == code
+def test_help_and_usage_errors_have_their_exit_codes(arguments: str, code: int) -> None:
+    assert invoke(app, arguments)[0] == code
 
 
 def test_lazily_loaded_cli_suggests_the_right_command_for_a_typo() -> None:
-    assert "'status'" in invoke(lazy_application(), "stauts")[2]
+    assert "'status'" in invoke(app, "stauts")[2]
 
 
 def test_help_flag_before_a_subcommand_lists_all_commands() -> None:
-    assert invoke(application("status"), "--help status") == invoke(lazy_application(), "--help")
+    assert invoke(app, "--help status") == invoke(app, "--help")
 
 
 @pytest.mark.parametrize(("line", "expected"), [("re", "replay"), ("dead li", "list"), ("-q status --d", "--due")])
-def test_lazily_loaded_cli_offers_the_same_shell_completions_as_the_fully_loaded_one(line: str, expected: str) -> None:
+def test_lazily_loaded_cli_offers_shell_completions(line: str, expected: str) -> None:
     env = {"_REDRIVE_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": f"redrive {line}"}
-    result = invoke(lazy_application(), "", **env)
-    assert result == invoke(app, "", **env)
+    result = invoke(app, "", **env)
     assert f'"{expected}"' in result[1]

@@ -2,15 +2,12 @@
 
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
-import typer
 from tests.support.commands import COMMAND, ROOT_COMMAND, unknown_commands
 
 from redrive.cli.command import OPTIONS_WITH_VALUE
-from redrive.cli.command_index import SUMMARIES
-from redrive.cli.main import application, first_word
+from redrive.cli.main import first_word
 
 pytestmark = pytest.mark.slow
 
@@ -35,19 +32,6 @@ def test_every_cli_command_mentioned_in_docs_examples_or_messages_exists() -> No
         "redrive destination update x",
         "redrive up --until-ready",
     ]
-
-
-def outline(command: Any) -> Any:
-    """Its options and arguments, and its commands'."""
-    options = [parameter.opts for parameter in command.params]
-    return options, {name: outline(subcommand) for name, subcommand in getattr(command, "commands", {}).items()}
-
-
-def test_lazily_loaded_command_has_all_its_options() -> None:
-    assert set(ROOT_COMMAND.commands) == set(SUMMARIES)
-    for word in SUMMARIES:
-        partial_app = typer.main.get_command(application(word))
-        assert outline(partial_app.commands[word]) == outline(ROOT_COMMAND.commands[word])
 
 
 def test_the_values_of_options_are_not_taken_for_the_command() -> None:

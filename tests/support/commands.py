@@ -24,7 +24,7 @@ def all_commands() -> frozenset[str]:
         for name, command in group.commands.items():
             if getattr(command, "commands", None):
                 yield from walk(command, f"{prefix}{name} ")
-            if not getattr(command, "commands", None) or name == "worker" or hasattr(command, "default_command"):
+            if not getattr(command, "commands", None) or hasattr(command, "default_command"):
                 yield prefix + name
 
     return frozenset(walk(ROOT_COMMAND, ""))

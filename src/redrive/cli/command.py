@@ -20,8 +20,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.dry_run import DryRun, run_dry
-from redrive.cli.filter_help import HelpAll
-from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, format_help
+from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, HelpAll, format_help
 from redrive.cli.output import Output, OutputMode
 from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.spelling import close_names
@@ -33,6 +32,8 @@ lazy from redrive.config.settings import DECLARATIONS, flag_name
 lazy from redrive.ledger.queries.criteria import PARAMETERS
 
 EXIT_INTERRUPTED: Final = 130
+REGISTERED: Final[dict[str, typer.Typer]] = {}
+"""The commands of the modules that have been imported, by path."""
 IF_SET: Final = sentinel("IF_SET")
 """Marks an option that is left out of a command's ``options`` unless the user sets it."""
 IS_REQUIRED: Final = sentinel("IS_REQUIRED")
@@ -182,18 +183,17 @@ class CliGroup(_Presentation, TyperGroup):
         return super().resolve_command(ctx, args)
 
 
-def command(
-    group: typer.Typer,
-    name: str,
+def command[**P, R: int | None](
+    path: str,
     *,
     settings: Sequence[str] = (),
     options: Mapping[str, Any] | None = None,
     ledger_wide: bool = False,
     changes: bool = False,
-) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
-    """Return a decorator that registers ``function(session, ...)`` as a command of ``group``.
+) -> Callable[[Callable[P, R]], Callable[P, R]]:
+    """Return a decorator that registers ``function(session, ...)`` as the command ``path``, such as ``dead list``.
 
-    The function returns the exit code, and its docstring is the help text. The command also accepts the
+    The function may return an exit code, and its docstring is the help text. The command also accepts the
     :data:`GLOBAL_OPTIONS` options and the settings in :data:`COMMON_SETTINGS` and ``settings``, which the function
     reads from ``session.settings``. ``options`` maps more option names to annotations; their values are passed in one
     ``options`` dictionary. ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
@@ -201,7 +201,7 @@ def command(
     :mod:`redrive.process.dry_run` for effects outside the ledger.
     """
 
-    def attach(function: Callable[..., int | None]) -> Callable[..., None]:
+    def register(function: Callable[..., Any]) -> Callable[..., Any]:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
         function_params.pop("session")
         function_params.pop("options", None)
@@ -209,7 +209,6 @@ def command(
         extra_options = {"dry_run": DryRun} if changes else {}
         has_change_options = not {"reason", "yes"}.isdisjoint((*function_params, *(options or ())))
 
-        @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
             is_dry_run = changes and arguments.pop("dry_run")
             filters = {parameter.name: arguments.get(parameter.name) for parameter in PARAMETERS}
@@ -240,10 +239,11 @@ def command(
 
         all_options = {**(options or {}), **extra_options, **flags, **GLOBAL_OPTIONS}
         _set_signature(run, list(function_params.values()), all_options)
-        group.command(name, cls=CliCommand, help=_help_text(function))(run)
-        return run
+        REGISTERED[path] = typer.Typer(add_completion=False)
+        REGISTERED[path].command(path.rpartition(" ")[2], cls=CliCommand, help=_help_text(function))(run)
+        return function
 
-    return attach
+    return register
 
 
 def _read_options(values: Mapping[str, Any], annotations: Mapping[str, Any]) -> dict[str, Any]:
@@ -254,34 +254,6 @@ def _read_options(values: Mapping[str, Any], annotations: Mapping[str, Any]) -> 
             if isinstance(marker, OptionReader) and marker.read is not None:
                 converted[name] = marker.read(value)
     return converted
-
-
-def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Callable[..., int | None]], None]:
-    """Return a decorator like :func:`command` for the function to run when ``group`` gets no subcommand.
-
-    If there is a subcommand, it inherits the global options that precede it.
-    """
-
-    def attach(function: Callable[..., int | None]) -> None:
-        function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
-        function_params.pop("session")
-        flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
-
-        def run(ctx: typer.Context, **arguments: Any) -> None:
-            if ctx.invoked_subcommand is None:
-                session = _build_session(ctx, arguments, flags)
-                raise typer.Exit(_run_command(ctx, session, lambda: function(session, **arguments)))
-            for name, value in arguments.items():
-                if value in (None, False, 0, []):
-                    continue
-                if name not in COMMON_SETTINGS and name not in GLOBAL_OPTIONS:
-                    ctx.fail(f"{ctx.invoked_subcommand} does not accept --{name.replace('_', '-')}")
-                ctx.obj = {**(ctx.obj or {}), name: value}
-
-        _set_signature(run, list(function_params.values()), {**flags, **GLOBAL_OPTIONS})
-        group.callback(invoke_without_command=True, help=_help_text(function))(run)
-
-    return attach
 
 
 def check_reason(reason: str) -> None:
@@ -326,8 +298,6 @@ def _set_signature(
         )
         for name, annotation in {**options, "help_all": HelpAll}.items()
     ]
-    if hasattr(function, "__wrapped__"):
-        del function.__wrapped__
     function.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     function.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
 

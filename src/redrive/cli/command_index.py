@@ -35,7 +35,7 @@ SECTIONS: Final = {
         "show": CommandEntry("show", "Show a delivery, event, batch, replay, destination or sweep, with its history."),
         "why": CommandEntry("why", "Explain why deliveries are not running."),
         "delivery": CommandEntry("delivery", "List deliveries, or skip their backoff."),
-        "dead": CommandEntry("dead_import", "List, import or export dead letters (failed deliveries)."),
+        "dead": CommandEntry("dead", "List, import or export dead letters (failed deliveries)."),
         "doctor": CommandEntry("doctor", "Find endless retry loops and suggest fixes."),
     },
     "Act on deliveries": {
@@ -100,10 +100,26 @@ SUBCOMMAND_MODULES: Final = {
     "replay end": "release",
     "replay rules": "plan",
     "delivery retry": "retry",
+    "dead acknowledge": "dead_resolve",
+    "dead expected": "dead_resolve",
+    "dead unmark": "dead_resolve",
+    "dead approve-discard": "dead_resolve",
+    "dead export": "dead_export",
+    "dead import": "dead_import",
+    "dead peek": "dead_import",
+    "sweep restore": "sweep_archive",
+    "sweep move-tenant": "sweep_archive",
+    "sweep erase": "sweep_erase",
+    "sweep export": "sweep_archive",
     "sweep suggest": "retention",
     "sweep check": "retention",
     "sweep install": "retention",
     "sweep uninstall": "retention",
+    "ledger adopt": "adopt",
+    "ledger declare-original": "adopt",
+    "ledger rename-environment": "adopt",
+    "ledger erase-tenant": "erase_tenant",
+    "ledger erasures": "erase_tenant",
     "ledger migrate": "setup",
     "ledger verify": "verify",
     "ledger backup": "backup",
@@ -112,7 +128,8 @@ SUBCOMMAND_MODULES: Final = {
     "ledger audit": "audit",
     "ledger rehearse": "rehearse",
     "destination schema": "schema",
-    "worker relay": "worker",
+    "worker stacks": "hangs",
+    "worker interrupt": "hangs",
     "worker versions": "envelope",
     "status stats": "why",
     "status metrics": "metrics",
@@ -121,7 +138,13 @@ SUBCOMMAND_MODULES: Final = {
     "config version": "setup",
     "token portal-link": "portal_link",
 }
-"""The subcommands that are defined outside their parent's module, which registers them under these full names."""
+"""The subcommands that are defined outside their parent's module."""
+
+NESTED_GROUPS: Final = {
+    "destination schema": "Manage the JSON Schemas that validate event payloads.",
+    "ledger audit": "List, export and verify the audit log.",
+}
+"""The summary of each group within another."""
 
 _ENTRIES: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 SUMMARIES: Final = {name: entry.summary for name, entry in _ENTRIES.items()}

@@ -1,30 +1,37 @@
-"""Joins commands with the subcommands that other modules define, as listed in :mod:`redrive.cli.command_index`."""
+"""The tree of commands. Each is imported on first use, from the module that :mod:`redrive.cli.command_index` names."""
 
-import copy
 import functools
-from collections.abc import Callable
+import importlib
 from typing import Any
 
-from redrive.cli.command import OPTIONS_WITH_VALUE, CliGroup
-from redrive.cli.command_index import SUBCOMMAND_MODULES, SUMMARIES
+import typer
+
+from redrive.cli.command import OPTIONS_WITH_VALUE, REGISTERED, CliCommand, CliGroup
+from redrive.cli.command_index import MODULES, NESTED_GROUPS, SUBCOMMAND_MODULES, SUMMARIES
 from redrive.domain.spelling import closest_name
 
 
-class LazySubcommand:
-    """A subcommand whose module is imported on first use."""
+class LazyCommand:
+    """A command or group whose module is imported on first use. ``panel`` is its section in the help."""
 
     hidden = False
-    rich_help_panel = None
 
-    def __init__(self, name: str, load: Callable[[], Any]) -> None:
-        self.name = name
-        self._load = load
+    def __init__(self, path: str, panel: str | None = None) -> None:
+        self._path = path
+        self.rich_help_panel = panel
 
     @functools.cached_property
     def _command(self) -> Any:
-        command = copy.copy(self._load())
-        command.name = self.name
-        return command
+        return _load(self._path)
+
+    @property
+    def summary(self) -> str:
+        """The first paragraph of the help. That of a top-level command needs no import."""
+        return SUMMARIES.get(self._path) or str(self.help).partition("\n\n")[0]
+
+    def get_short_help_str(self) -> str:
+        """Return the description for shell completion."""
+        return CliCommand(self._path, help=self.summary).get_short_help_str()
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
@@ -40,9 +47,8 @@ class DefaultCommandGroup(CliGroup):
             name=command.name,
             help=command.help,
             params=[param for param in command.params if param.param_type_name == "option"],  # for completion
-            rich_markup_mode=command.rich_markup_mode,
         )
-        self.default_command = copy.copy(command)
+        self.default_command = command
         self.default_command.format_help = self.format_help
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
@@ -81,20 +87,19 @@ class DefaultCommandGroup(CliGroup):
         return super().get_params(ctx) if ctx.resilient_parsing else []
 
 
-def arrange(name: str, command: Any, find_registered: Callable[[str], Any]) -> Any:
-    """Return the top-level command ``name`` with the subcommands that other modules define.
-
-    Args:
-        name: The top-level name.
-        command: The command registered under that name, or None for a group without a module.
-        find_registered: Function that returns the command registered under a name such as ``replay list``.
-    """
-    paths = [path for path in SUBCOMMAND_MODULES if path.startswith(f"{name} ")]
-    if command is None:
-        command = CliGroup(name=name, help=SUMMARIES[name], no_args_is_help=True, rich_markup_mode="rich")
-    elif paths and not hasattr(command, "commands"):
-        command = DefaultCommandGroup(command)
-    for path in paths:
-        subcommand = path.partition(" ")[2]
-        command.commands[subcommand] = LazySubcommand(subcommand, functools.partial(find_registered, path))
+def _load(path: str) -> Any:
+    """Import the command or group ``path``, such as ``replay list``, and give it its subcommands."""
+    if path in MODULES:
+        importlib.import_module(f"redrive.cli.commands.{MODULES[path]}")
+    # The order must not depend on which other modules have been imported.
+    paths = [*(other for other in REGISTERED if other not in SUBCOMMAND_MODULES), *SUBCOMMAND_MODULES]
+    subcommands = [child for child in paths if child.rpartition(" ")[0] == path]
+    command: Any
+    if path in REGISTERED:
+        command = typer.main.get_command(REGISTERED[path])
+        command = DefaultCommandGroup(command) if subcommands else command
+    else:
+        command = CliGroup(name=path.rpartition(" ")[2], help=(SUMMARIES | NESTED_GROUPS)[path], no_args_is_help=True)
+    for child in subcommands:
+        command.commands[child.rpartition(" ")[2]] = LazyCommand(child)
     return command

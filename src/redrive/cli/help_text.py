@@ -7,13 +7,17 @@ import re
 import shutil
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+import typer
 
 from redrive.cli.command_index import USUAL_OPTIONS
-from redrive.cli.filter_help import help_panel, only_common_filters, wants_full_help
 
+FILTER_PANEL: Final = "Filters"
 GLOBAL_PANEL: Final = "Global options"
 SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
+_COMMON_FILTERS: Final = ("tenant", "destination", "handler", "error", "status", "since")
+_SHOW_ALL: Final = "redrive.help_all"
 _HELP_FLAGS: Final = frozenset({"--help", "--help-all"})
 _EXAMPLE: Final = "Example: "
 _WIDTH_RANGE: Final = (60, 100)
@@ -25,6 +29,36 @@ _SHELL_ARGUMENT: Final = re.compile(r"""(?:--[\w-]+ (?!-))?(?:'[^']*'|"[^"]*"|\S
 _Row = tuple[str, str]
 
 
+def _print_full_help(ctx: typer.Context, value: bool) -> bool:
+    if value and not ctx.resilient_parsing:
+        ctx.meta[_SHOW_ALL] = True
+        typer.echo(ctx.get_help())
+        raise typer.Exit
+    return value
+
+
+HelpAll = Annotated[
+    bool,
+    typer.Option(
+        "--help-all",
+        help="Show the help with every option, and not only the usual ones",
+        is_eager=True,
+        callback=_print_full_help,
+    ),
+]
+
+
+def _wants_full_help(ctx: Any) -> bool:
+    """Return whether ``--help-all`` was passed."""
+    return bool(ctx.meta.get(_SHOW_ALL))
+
+
+def _help_panel(entry: Any) -> str | None:
+    """Return the title of the section that lists an option or a command. Click's own options have none."""
+    panel = getattr(entry, "rich_help_panel", None)
+    return panel if isinstance(panel, str) else None
+
+
 def format_help(command: Any, ctx: Any) -> str:
     """Return the help of a command or group."""
     narrowest, widest = _WIDTH_RANGE
@@ -32,7 +66,7 @@ def format_help(command: Any, ctx: Any) -> str:
     params = [param for param in command.get_params(ctx) if not param.hidden and _HELP_FLAGS.isdisjoint(param.opts)]
     arguments = [param for param in params if param.param_type_name == "argument"]
     options = [param for param in params if param.param_type_name == "option"]
-    visible_options = options if wants_full_help(ctx) else _usual_options(ctx, options)
+    visible_options = options if _wants_full_help(ctx) else _usual_options(ctx, options)
     paragraphs = (command.help or "").split("\n\n")
     examples = [text.removeprefix(_EXAMPLE) for text in paragraphs if text.startswith(_EXAMPLE)]
     summary, *details = (_wrap(text, width) for text in paragraphs if not text.startswith(_EXAMPLE))
@@ -57,9 +91,10 @@ def _usual_options(ctx: Any, options: Sequence[Any]) -> list[Any]:
     if flags := USUAL_OPTIONS.get(path):
         by_flag = {flag: option for option in options for flag in option.opts}
         return [by_flag[flag] for flag in flags.split()]
-    with only_common_filters(ctx):
-        own = (option for option in options if not option.hidden and help_panel(option) != GLOBAL_PANEL)
-        return [option for option in own if help_panel(option) != SETTINGS_PANEL or option.name == "tenant"]
+    filters = {option.name for option in options if _help_panel(option) == FILTER_PANEL}
+    uncommon_filters = filters - {*_COMMON_FILTERS, "state"} if filters.issuperset(_COMMON_FILTERS) else set()
+    own = (option for option in options if option.name not in uncommon_filters and _help_panel(option) != GLOBAL_PANEL)
+    return [option for option in own if _help_panel(option) != SETTINGS_PANEL or option.name == "tenant"]
 
 
 def _subcommand_contexts(ctx: Any) -> Iterator[Any]:
@@ -71,7 +106,7 @@ def _subcommand_contexts(ctx: Any) -> Iterator[Any]:
 def _usage(command: Any, ctx: Any, arguments: Sequence[Any], width: int) -> Iterator[str]:
     is_group = hasattr(command, "commands")
     forms = []
-    if not is_group or command.invoke_without_command or hasattr(command, "default_command"):
+    if not is_group or hasattr(command, "default_command"):
         forms.append(" ".join([ctx.command_path, "[OPTIONS]", *map(_metavar, arguments)]))
     if is_group:
         forms.append(f"{ctx.command_path} COMMAND [ARGS]...")
@@ -81,12 +116,12 @@ def _usage(command: Any, ctx: Any, arguments: Sequence[Any], width: int) -> Iter
 def _subcommands(command: Any, ctx: Any) -> Iterator[tuple[str, _Row]]:
     for name in command.list_commands(ctx) if hasattr(command, "commands") else ():
         child = command.commands[name]
-        yield help_panel(child) or "Commands", (name, child.help.partition("\n\n")[0])
+        yield _help_panel(child) or "Commands", (name, child.summary)
 
 
 def _panel(ctx: Any, option: Any) -> str:
-    panel = help_panel(option)
-    return panel if panel and wants_full_help(ctx) else "Options"
+    panel = _help_panel(option)
+    return panel if panel and _wants_full_help(ctx) else "Options"
 
 
 def _term(option: Any) -> str:

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.cli.main import first_word, lazy_application
+from redrive.cli.main import application, first_word
 from redrive.cli.session import LAUNCHER_VARIABLE
 lazy from redrive.app import Redrive
 
@@ -21,4 +21,4 @@ def launch(arguments: Sequence[str], *, app: str, program: str, loaded_app: Redr
         if loaded_app is not None:
             loaded_apps[app] = loaded_app
     os.environ[LAUNCHER_VARIABLE] = f"{app} {program}"
-    lazy_application()(["--app", app, *(arguments or ["--help"])], prog_name=program)
+    application()(["--app", app, *(arguments or ["--help"])], prog_name=program)

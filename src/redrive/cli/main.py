@@ -6,7 +6,6 @@ progress, 130 interrupted.
 """
 
 import contextlib
-import importlib
 import os
 import sys
 from collections.abc import Sequence
@@ -19,15 +18,14 @@ from redrive.cli.command import (
     EXIT_INTERRUPTED,
     OPTIONS_WITH_VALUE,
     WRITE_ERRNOS,
-    CliCommand,
     CliGroup,
     report_unexpected_error,
     report_write_error,
     root,
     silence_stdout,
 )
-from redrive.cli.command_index import MODULES, SECTIONS, SUMMARIES
-from redrive.cli.command_tree import arrange
+from redrive.cli.command_index import SECTIONS
+from redrive.cli.command_tree import LazyCommand
 from redrive.cli.output import Output, OutputMode
 
 TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
@@ -38,48 +36,12 @@ Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any
 its options, and --dry-run to check a change without making it."""
 
 
-class _UnloadedCommand(CliCommand):
-    """A placeholder with the name and summary of a command whose module has not been imported."""
-
-
 class RootGroup(CliGroup):
-    """The top-level group. Reports every failure as a message and an exit code instead of a traceback.
-
-    It arranges the registered commands as :mod:`redrive.cli.command_index` says. A command that the application has not
-    registered is imported when the command line names it.
-    """
+    """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
 
     def __init__(self, **attributes: Any) -> None:
-        super().__init__(**attributes)
-        self._registered: dict[str, Any] = dict(self.commands)
-        self.commands = {}
-        for name in SUMMARIES:
-            is_loaded = name in self._registered or name not in MODULES
-            self._place(name, self._arrange(name) if is_loaded else _UnloadedCommand(name, help=SUMMARIES[name]))
-
-    def _arrange(self, name: str) -> Any:
-        return arrange(name, self._find_registered(name) if name in MODULES else None, self._find_registered)
-
-    def _place(self, name: str, command: Any) -> None:
-        command.rich_help_panel = next((title for title, section in SECTIONS.items() if name in section), None)
-        self.commands[name] = command
-
-    def _find_registered(self, name: str) -> Any:
-        """Return the command that a module registers as ``name``, such as ``replay list``. Import it if necessary."""
-        if name not in self._registered:
-            group: Any = typer.main.get_command(application(name))
-            self._registered = {**group._registered, **self._registered}
-        return self._registered[name]
-
-    def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names of the commands, in the order of the help sections."""
-        return list(SUMMARIES)
-
-    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Import the command that ``args`` starts with, before it is run or its options are completed."""
-        if args and isinstance(self.commands.get(args[0]), _UnloadedCommand):
-            self._place(args[0], self._arrange(args[0]))
-        return super().resolve_command(ctx, args)
+        commands = {name: LazyCommand(name, title) for title, section in SECTIONS.items() for name in section}
+        super().__init__(**attributes | {"commands": commands})
 
     def main(self, args: Sequence[str] | None = None, *extra_args: Any, **extra: Any) -> Any:
         """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
@@ -153,8 +115,8 @@ Version = Annotated[
 ]
 
 
-def lazy_application() -> typer.Typer:
-    """Build an application that imports a command only to run it, show its help or complete its options."""
+def application() -> typer.Typer:
+    """Build the application, which imports a command only to run it, show its help or complete its options."""
     app = typer.Typer(
         name="redrive",
         cls=RootGroup,
@@ -164,22 +126,6 @@ def lazy_application() -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     root(app, Version, TEXT)
-    return app
-
-
-def application(first: str | None = None) -> typer.Typer:
-    """Build the application with every command registered, or only with the module of the command ``first``."""
-    app = lazy_application()
-    for name in dict.fromkeys(module for command_name, module in MODULES.items() if first in (None, command_name)):
-        module = importlib.import_module(f"redrive.cli.commands.{name}")
-        if hasattr(module, "register"):
-            module.register(app)
-        else:
-            app.add_typer(
-                module.group,
-                name=next(command_name for command_name in MODULES if MODULES[command_name] == name),
-                cls=CliGroup,
-            )
     return app
 
 
@@ -196,4 +142,4 @@ def first_word(argv: Sequence[str]) -> str | None:
 
 def main() -> None:
     """Run the console script."""
-    lazy_application()(prog_name="redrive")
+    application()(prog_name="redrive")

@@ -12,7 +12,7 @@ import typer
 from redrive.access.declaration import declaration_of
 from redrive.access.request import REQUIRED, RequestField, request_fields, to_markdown
 from redrive.cli.command import IF_SET, IS_REQUIRED, OptionReader, command
-from redrive.cli.filter_help import FILTER_PANEL
+from redrive.cli.help_text import FILTER_PANEL
 from redrive.cli.option_readers import find_reader, takes_pairs
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.actor import Role
@@ -25,24 +25,26 @@ _METAVARS: Final = {Rate: "RATE", datetime: "TIME", timedelta: "TIME", int: "N"}
 _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
 
 
-def operation_command(
-    group: typer.Typer,
-    name: str,
-    function: Callable[..., int | None],
+def operation_command[**P, R: int | None](
+    path: str,
     *operations: Callable[..., Any],
     without: Collection[str] = (),
     flags: Mapping[str, str] = frozendict(),
     settings: Collection[str] = (),
     ledger_wide: bool = False,
-) -> None:
-    """Register a command whose ``options`` are the operations' arguments, except those that ``function`` takes itself.
+) -> Callable[[Callable[P, R]], Callable[P, R]]:
+    """Like :func:`command`, with the operations' arguments as ``options``, except those that the function takes itself.
 
     If an operation changes state, the command gets ``--dry-run`` and the actor setting.
     """
     changes = any(declaration_of(method).changes for method in operations)
-    options = operation_options(*operations, without={*without, *parameter_names(function)}, flags=flags)
     settings = ("actor", *settings) if changes else tuple(settings)
-    command(group, name, settings=settings, options=options, ledger_wide=ledger_wide, changes=changes)(function)
+
+    def register(function: Callable[P, R]) -> Callable[P, R]:
+        options = operation_options(*operations, without={*without, *parameter_names(function)}, flags=flags)
+        return command(path, settings=settings, options=options, ledger_wide=ledger_wide, changes=changes)(function)
+
+    return register
 
 
 def operation_options(

@@ -5,11 +5,14 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.cli.command import Yes
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
+from redrive.operations.adoption.entry import AdoptionMixin
 from redrive.process.dry_run import describe_change
 lazy from redrive.operations.adoption.records import EnvironmentChange
 
+_FROM: Final = {"from_environment": "--from"}
 _RECORDS: Final = {
     "deliveries": ("unfinished deliveries", "cancel"),
     "batches": ("open batches", "cancel without callbacks"),
@@ -24,6 +27,7 @@ _RECORDS: Final = {
 """The label of each kind of record, and what an adoption does with it."""
 
 
+@operation_command("ledger adopt", AdoptionMixin.adopt_ledger, flags=_FROM, ledger_wide=True)
 def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Give a copied ledger the configured environment, and stop its inherited work. Without --reason, only previews.
 
@@ -38,6 +42,7 @@ def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int
     return _preview_and_change(session, change, options, question, yes=yes, keeps_work=False)
 
 
+@operation_command("ledger declare-original", AdoptionMixin.declare_original, ledger_wide=True)
 def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Let workers run on a restored or moved ledger, and keep its work. Without --reason, only previews.
 
@@ -51,6 +56,7 @@ def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = Fa
     return _preview_and_change(session, session.app().declare_original, options, question, yes=yes, keeps_work=True)
 
 
+@operation_command("ledger rename-environment", AdoptionMixin.rename_environment, flags=_FROM, ledger_wide=True)
 def rename_environment(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Give the ledger the configured environment, and keep its work. Without --reason, only previews.
 

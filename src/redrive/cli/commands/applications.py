@@ -12,11 +12,7 @@ from redrive.runtime.deployment import forget_application
 Name = Annotated[str, typer.Argument(help="Name of the application, or default", metavar="NAME")]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "ledger forget-application", settings=("actor",), changes=True)(forget)
-
-
+@command("ledger forget-application", settings=("actor",), changes=True)
 def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
     """Forget a renamed or retired application, after its workers have stopped.
 

@@ -20,9 +20,6 @@ from redrive.ledger.times import read_past
 lazy from redrive.access.audit import csv_lines
 lazy from redrive.access.audit_descriptions import AuditChange
 
-group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
-
-
 FILTERS: Final = operation_options(AuditFilter, as_text=("since", "until"))
 Csv = Annotated[bool, typer.Option("--csv", help="Write CSV instead of JSON Lines")]
 Kept = Annotated[
@@ -48,6 +45,7 @@ def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     return AuditFilter(**options | times)
 
 
+@command("ledger audit list", options=FILTERS, ledger_wide=True)
 def list_(
     session: CliSession, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
 ) -> int | None:
@@ -88,6 +86,7 @@ def _print_table(session: CliSession, items: list[AuditChange]) -> None:
     session.out.table(("ENTRY", "WHEN (UTC)", "WHO", "WHAT", "WHY"), rows, right=("ENTRY",))
 
 
+@command("ledger audit export", options=FILTERS)
 def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> int | None:
     """Write audit log entries to stdout as JSON Lines or CSV, oldest first.
 
@@ -110,6 +109,7 @@ def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> in
     return 0
 
 
+@command("ledger audit verify")
 def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
     """Check the audit log's hash chain for tampering.
 
@@ -164,6 +164,7 @@ def _read_checkpoints(source: str) -> str:
     return decode_text(content, f"the checkpoint file {source}", "checkpoint")
 
 
+@command("ledger audit checkpoint")
 def checkpoint(session: CliSession) -> int | None:
     """Print a one-line checkpoint of the audit log for later verification.
 
@@ -177,9 +178,3 @@ def checkpoint(session: CliSession) -> int | None:
     else:
         session.out.document({"checkpoint": str(new_checkpoint), "entry": new_checkpoint.entry})
     return 0
-
-
-command(group, "list", options=FILTERS, ledger_wide=True)(list_)
-command(group, "export", options=FILTERS)(export)
-command(group, "verify")(verify)
-command(group, "checkpoint")(checkpoint)

@@ -12,11 +12,7 @@ from redrive.ledger import opening
 File = Annotated[Path, typer.Argument(help="Path of the backup, which must not exist yet", metavar="FILE")]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "ledger backup", changes=True)(backup)
-
-
+@command("ledger backup", changes=True)
 def backup(session: CliSession, file: File) -> int | None:
     """Back up a SQLite ledger, even while workers run.
 

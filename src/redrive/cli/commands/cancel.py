@@ -34,11 +34,7 @@ Subjects = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "cancel", settings=("actor",), options=operation_options(CancelOptions), changes=True)(cancel)
-
-
+@command("cancel", settings=("actor",), options=operation_options(CancelOptions), changes=True)
 def cancel(
     session: CliSession,
     options: dict[str, Any],

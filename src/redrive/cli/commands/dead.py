@@ -9,7 +9,6 @@ from rich.text import Text
 from redrive.cli.bulk import Ids, read_ids
 from redrive.cli.command import IF_SET, command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
-from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.filters import (
     After,
     All,
@@ -19,6 +18,7 @@ from redrive.cli.filters import (
     iter_pages,
     print_pages,
 )
+from redrive.cli.help_text import FILTER_PANEL
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import escape_controls, format_ago, format_utc, plural
 from redrive.cli.session import CliSession
@@ -34,7 +34,6 @@ from redrive.ledger.records import DeadLetterView, ErrorGroup
 from redrive.operations.context import ManagementApis
 from redrive.operations.filtering import to_filter_fields
 
-group = typer.Typer(help="List, import or export dead letters (failed deliveries).", no_args_is_help=True)
 FILTERS: Mapping[str, Any] = {
     **operation_options(FilterOptions),
     "state": Annotated[
@@ -53,6 +52,7 @@ def dead_filter(
     return DeadLetterFilter(**fields, **without_none(state=options.get("state"), deliveries=read_ids(deliveries)))
 
 
+@command("dead list", settings=("actor",), options=FILTERS)
 def list_(
     session: CliSession,
     options: dict[str, Any],
@@ -154,6 +154,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
     )
 
 
+@command("dead count", options=FILTERS)
 def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
     """Count open dead letters by destination, cause and category, the most frequent first.
 
@@ -189,6 +190,7 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
     return 0
 
 
+@command("dead errors", options=FILTERS)
 def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
     """Group open dead letters by cause, the most frequent first. A cause includes every line of a function.
 
@@ -225,8 +227,3 @@ def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> Non
         rows.append((f"{error_group.count:,}", subject, format_ago(error_group.newest_at, now), *cells))
     extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
     print_filled_columns(session, ("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
-
-
-command(group, "list", settings=("actor",), options=FILTERS)(list_)
-command(group, "count", options=FILTERS)(count)
-command(group, "errors", options=FILTERS)(errors)

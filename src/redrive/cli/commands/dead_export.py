@@ -11,7 +11,6 @@ import typer
 
 from redrive.cli.bulk import Ids
 from redrive.cli.command import WRITE_ERRNOS, command
-from redrive.cli.commands import dead_resolve
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -21,6 +20,7 @@ File = Annotated[str, typer.Option("--file", help="New file to write, readable o
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters, without reading their payloads")]
 
 
+@command("dead export", settings=("actor",), options=FILTERS)
 def export(
     session: CliSession, options: dict[str, Any], file: File, deliveries: Ids = None, dry_run: DryRun = False
 ) -> int | None:
@@ -75,7 +75,3 @@ def _write_lines(path: Path, items: Iterable[Mapping[str, Any]]) -> int:
     finally:
         Path(temporary).unlink(missing_ok=True)
     return count
-
-
-group = dead_resolve.group
-command(group, "export", settings=("actor",), options=FILTERS)(export)

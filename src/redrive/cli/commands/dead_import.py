@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.commands import dead_export
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, require_permission
@@ -33,6 +32,7 @@ _NOTES: Final = {
 }
 
 
+@command("dead import", settings=("actor",))
 def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: ImportLimit = None) -> int | None:
     """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
 
@@ -90,6 +90,7 @@ def _print_report(session: CliSession, source: DeadLetterSource, counts: Mapping
         output.note(f"preview a recovery: redrive recover --destination {name} --allow-in-doubt")
 
 
+@command("dead peek", settings=("actor",))
 def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> int | None:
     """Show the first dead letters of an SQS, RabbitMQ or BullMQ queue, and leave them in the broker.
 
@@ -119,8 +120,3 @@ def _peek_row(item: Mapping[str, Any]) -> list[str]:
     body = item["payload"]["body"] if item["payload"] else item["problem"]
     excerpt = body[:_BODY_EXCERPT] + "..." * (len(body) > _BODY_EXCERPT) if isinstance(body, str) else "(binary)"
     return [item.get(name) or "-" for name in ("id", "origin", "task", "category", "error")] + [excerpt]
-
-
-group = dead_export.group
-command(group, "import", settings=("actor",))(import_)
-command(group, "peek", settings=("actor",))(peek)

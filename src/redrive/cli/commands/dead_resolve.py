@@ -38,12 +38,6 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the affected dead 
 CauseId = Annotated[str, typer.Argument(help="ID of the expected cause (exp_...)", metavar="ID")]
 
 
-def register(app: typer.Typer) -> None:
-    """Add ``correct`` to the top-level command group."""
-    options = operation_options(CorrectMixin.correct, without=("delivery_id", "payload", "reason", "tenant"))
-    command(app, "correct", settings=("actor", "tenant"), options=options)(correct)
-
-
 def _preview_selection(
     session: CliSession,
     options: dict[str, Any],
@@ -71,6 +65,11 @@ def _checked_reason(reason: str | None, *, dry_run: bool) -> str:
     return reason or PLACEHOLDER_REASON
 
 
+@command(
+    "dead acknowledge",
+    settings=("actor",),
+    options=operation_options(FilterOptions, DeadLetters.acknowledge, without=("selection", "reason", "seen")),
+)
 def acknowledge(
     session: CliSession,
     options: dict[str, Any],
@@ -119,6 +118,7 @@ def acknowledge(
     return 0
 
 
+@command("dead expected", settings=("actor", "tenant"))
 def list_expected(session: CliSession) -> int | None:
     """List the causes that are marked as expected.
 
@@ -142,6 +142,7 @@ def list_expected(session: CliSession) -> int | None:
     return 0
 
 
+@command("dead unmark", settings=("actor", "tenant"))
 def unmark(session: CliSession, cause: CauseId, reason: Reason = None, dry_run: DryRun = False) -> int | None:
     """Stop expecting a cause, so that its next dead letter raises an alert.
 
@@ -166,6 +167,7 @@ def _describe_cause(mark: ExpectedCause) -> str:
     return f"{mark.subject}: {result_text(mark.category, mark.status, mark.error, mark.location)}"
 
 
+@command("dead approve-discard", settings=("actor",), options=operation_options(FilterOptions))
 def approve_discard(
     session: CliSession,
     options: dict[str, Any],
@@ -210,6 +212,11 @@ def approve_discard(
     return 0
 
 
+@command(
+    "correct",
+    settings=("actor", "tenant"),
+    options=operation_options(CorrectMixin.correct, without=("delivery_id", "payload", "reason", "tenant")),
+)
 def correct(
     session: CliSession,
     options: dict[str, Any],
@@ -275,15 +282,3 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, allow_in_dou
         session.out.line(f"would close {view.id} and create a delivery with the corrected payload")
     else:
         session.out.document({"delivery": None, "corrects": view.id, "dry_run": True})
-
-
-group = dead.group
-command(
-    group,
-    "acknowledge",
-    settings=("actor",),
-    options=operation_options(FilterOptions, DeadLetters.acknowledge, without=("selection", "reason", "seen")),
-)(acknowledge)
-command(group, "expected", settings=("actor", "tenant"))(list_expected)
-command(group, "unmark", settings=("actor", "tenant"))(unmark)
-command(group, "approve-discard", settings=("actor",), options=operation_options(FilterOptions))(approve_discard)

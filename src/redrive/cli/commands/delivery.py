@@ -37,10 +37,10 @@ from redrive.ledger.records import DeliveryView, PauseView
 from redrive.operations.context import ManagementApis
 from redrive.operations.filtering import to_delivery_filter
 
-group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
 _MAX_NAMED_MATCHES = 10
 
 
+@command("delivery list", settings=("actor",), options=operation_options(DeliveryFilterOptions))
 def list_(
     session: CliSession,
     options: dict[str, Any],
@@ -314,6 +314,3 @@ def timeline(session: CliSession, delivery: str) -> int | None:
     if hint := missing_message_hint(view.handler, error, message, category):
         output.note(hint)
     return 0
-
-
-command(group, "list", settings=("actor",), options=operation_options(DeliveryFilterOptions))(list_)

@@ -40,7 +40,6 @@ from redrive.webhooks.url import parse_url
 lazy from redrive.webhooks.model import Destination
 lazy from redrive.webhooks.probe import ProbeResult
 
-group = typer.Typer(help="Add, test and manage webhook destinations.", no_args_is_help=True)
 Name = Annotated[
     str, typer.Argument(help="Destination name or ID (dst_...)", metavar="NAME", autocompletion=complete_destination)
 ]
@@ -48,6 +47,7 @@ _SETTINGS = ("tenant", "actor", "allowed_private", "allowed_ports")
 _INTERNAL = operation_options(Destinations.add, without=("name", "settings", "tenant", "reason"))
 
 
+@command("destination add", settings=_SETTINGS, options=ADD_OPTIONS | _INTERNAL, changes=True)
 def add(
     session: CliSession,
     options: dict[str, Any],
@@ -84,6 +84,7 @@ def add(
     return 0
 
 
+@command("destination change", settings=_SETTINGS, options=OPTIONS, changes=True)
 def change(
     session: CliSession,
     options: dict[str, Any],
@@ -130,6 +131,7 @@ def change(
     return 0
 
 
+@command("destination list", settings=("tenant",), options=operation_options(Destinations.list, without=("tenant",)))
 def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants.
 
@@ -286,6 +288,7 @@ def _active_pauses(session: CliSession, destination: Destination) -> list[PauseV
     return load_pauses(session).for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
 
 
+@command("destination test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)
 def probe(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
     """Send a test event of type redrive.test to a destination.
 
@@ -331,6 +334,7 @@ def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
     return f"not delivered: {status_text}, which means {meaning} for {name}"
 
 
+@command("destination enable", settings=("tenant", "actor"), changes=True)
 def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
     """Enable a destination and release its held deliveries.
 
@@ -360,6 +364,7 @@ def print_enabled(session: CliSession, destination: Destination, count: int) -> 
         session.out.document({"destination_id": destination.destination_id, "enabled": True, "released": count})
 
 
+@command("destination disable", settings=("tenant", "actor"), changes=True)
 def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> int | None:
     """Disable a destination and hold its pending deliveries.
 
@@ -384,6 +389,7 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
     return 0
 
 
+@command("destination remove", settings=("tenant", "actor"), changes=True)
 def remove(
     session: CliSession,
     name: Name,
@@ -432,6 +438,7 @@ def remove(
     return 0
 
 
+@command("destination rotate-secret", settings=("tenant", "actor"), changes=True)
 def rotate_secret(
     session: CliSession,
     name: Name,
@@ -474,6 +481,7 @@ def rotate_secret(
     return 0
 
 
+@command("destination release-type", settings=("actor",), ledger_wide=True, changes=True)
 def release_type(
     session: CliSession,
     event_type: Annotated[str, typer.Argument(help="Event type, such as report.ready", metavar="TYPE")],
@@ -526,14 +534,3 @@ def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
     if options.get("generate_secret"):
         file = Path(options["generate_secret"]).absolute()
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")
-
-
-command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS | _INTERNAL, changes=True)(add)
-command(group, "change", settings=_SETTINGS, options=OPTIONS, changes=True)(change)
-command(group, "list", settings=("tenant",), options=operation_options(Destinations.list, without=("tenant",)))(list_)
-command(group, "test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)(probe)
-command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
-command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)
-command(group, "remove", settings=("tenant", "actor"), changes=True)(remove)
-command(group, "rotate-secret", settings=("tenant", "actor"), changes=True)(rotate_secret)
-command(group, "release-type", settings=("actor",), ledger_wide=True, changes=True)(release_type)

@@ -48,11 +48,7 @@ DayFirst = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "doctor")(doctor)
-
-
+@command("doctor")
 def doctor(
     session: CliSession, log: Log = None, queue: Whose = None, column: Columns = None, day_first: DayFirst = None
 ) -> int | None:

@@ -73,12 +73,7 @@ def _given_priority(ctx: typer.Context, value: int) -> int:
     return value if source is not None and source.name == "COMMANDLINE" else DEFAULT_PRIORITY
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS, changes=True)(enqueue)
-    command(app, "publish", settings=("tenant", "max_payload", "actor", "check_schemas"), changes=True)(publish)
-
-
+@command("enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS, changes=True)
 def enqueue(
     session: CliSession,
     options: dict[str, Any],
@@ -337,6 +332,7 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
     return body
 
 
+@command("publish", settings=("tenant", "max_payload", "actor", "check_schemas"), changes=True)
 def publish(
     session: CliSession,
     event_type: Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")],

@@ -3,14 +3,13 @@
 from collections.abc import Set as AbstractSet
 from typing import Any
 
-import typer
-
 from redrive.cli.command import command
 from redrive.cli.output import format_ago, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
 
 
+@command("worker versions", ledger_wide=True)
 def list_(session: CliSession) -> int | None:
     """Count unfinished deliveries by handler, payload (envelope) version and policy version.
 
@@ -77,8 +76,3 @@ def _unused_versions(view: Envelopes) -> list[str]:
         for item in view.items
         if item.policy_version is None and len(decodable_versions[item.handler]) > 1
     ]
-
-
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "worker versions", ledger_wide=True)(list_)

@@ -4,15 +4,18 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import OptionalReason, Yes, check_reason
+from redrive.cli.command import OptionalReason, Yes, check_reason, command
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Output, format_utc
 from redrive.cli.session import CliSession
+from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.process.dry_run import describe_change
 lazy from redrive.operations.erasure.records import TenantErasure
 
 EXIT_UNFINISHED = 5
 
 
+@operation_command("ledger erase-tenant", EraseTenantMixin.erase_tenant, without=("tenant",))
 def erase_tenant(
     session: CliSession,
     name: Annotated[str, typer.Argument(help="The tenant's exact name", metavar="TENANT")],
@@ -51,6 +54,7 @@ def erase_tenant(
     return 0 if erasure.state == "done" else EXIT_UNFINISHED
 
 
+@command("ledger erasures")
 def erasures(
     session: CliSession,
     name: Annotated[str | None, typer.Argument(help="Show this tenant's latest erasure", metavar="TENANT")] = None,

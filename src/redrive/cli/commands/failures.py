@@ -18,11 +18,7 @@ from redrive.health.failures.service import Failures
 FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    operation_command(app, "failures", failures, Failures.list)
-
-
+@operation_command("failures", Failures.list)
 def failures(session: CliSession, options: dict[str, Any], failure: FailureId = None) -> int | None:
     """List current failures by handler, destination or tenant, and by cause.
 

@@ -1,4 +1,4 @@
-"""``ledger``: move a SQLite ledger to PostgreSQL, encrypt its secrets with a new key, or erase a tenant."""
+"""``ledger``: move a SQLite ledger to PostgreSQL, or encrypt its secrets with a new key."""
 
 from contextlib import closing
 from typing import Annotated
@@ -6,22 +6,14 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import OptionalReason, Reason, Yes, check_reason, command
-from redrive.cli.commands.adopt import adopt, declare_original, rename_environment
-from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
-from redrive.cli.operation_options import operation_command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.ledger import opening
-from redrive.operations.adoption.entry import AdoptionMixin
-from redrive.operations.erasure.entry import EraseTenantMixin
 lazy from redrive.ledger.integrity.verify import verify
 lazy from redrive.ledger.transfer import source
 lazy from redrive.ledger.transfer.copy import copy_ledger
 
-group = typer.Typer(
-    help="Migrate, verify, back up, purge, move or audit the ledger, or erase a tenant.", no_args_is_help=True
-)
 Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
 LedgerOnly = Annotated[
     bool, typer.Option("--ledger-only", help="Proceed even if the file has other tables, which stay in SQLite")
@@ -38,6 +30,7 @@ def _source_ledger(session: CliSession) -> tuple[str, str]:
     return settings.ledger, settings.environment if has_environment else session.load_app(settings.app).environment
 
 
+@command("ledger copy", settings=("actor",), changes=True)
 def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: OptionalReason = None) -> int | None:
     """Copy a SQLite ledger to PostgreSQL, and verify the copy.
 
@@ -75,6 +68,7 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
     return session.status
 
 
+@command("ledger reopen", settings=("actor",), changes=True)
 def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     """Make a copied SQLite ledger writable again.
 
@@ -94,6 +88,7 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     return 0
 
 
+@command("ledger rekey", settings=("actor",), ledger_wide=True, changes=True)
 def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
     """Encrypt all stored secrets and sensitive jobs and events with the first key in secret_keys.
 
@@ -121,16 +116,3 @@ def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
     else:
         output.note("all stored secrets use this key; once every process has it first, you can remove the others")
     return session.status
-
-
-command(group, "copy", settings=("actor",), changes=True)(copy)
-command(group, "reopen", settings=("actor",), changes=True)(reopen)
-_FROM = {"from_environment": "--from"}
-operation_command(group, "adopt", adopt, AdoptionMixin.adopt_ledger, flags=_FROM, ledger_wide=True)
-operation_command(group, "declare-original", declare_original, AdoptionMixin.declare_original, ledger_wide=True)
-operation_command(
-    group, "rename-environment", rename_environment, AdoptionMixin.rename_environment, flags=_FROM, ledger_wide=True
-)
-command(group, "rekey", settings=("actor",), ledger_wide=True, changes=True)(rekey)
-operation_command(group, "erase-tenant", erase_tenant, EraseTenantMixin.erase_tenant, without=("tenant",))
-command(group, "erasures")(erasures)

@@ -4,8 +4,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-import typer
-
 from redrive.cli.command import OptionalReason, Reason, command
 from redrive.cli.limit_checks import check_tenant_use
 from redrive.cli.limit_scopes import SCOPE_FLAGS, limit_scope_text, print_warnings, scope_json, scopes_json
@@ -19,10 +17,14 @@ from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.operations.limits.scopes import LimitScope, shared_scope_warnings
 from redrive.operations.limits.service import LimitOptions
 
-group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 _REMOVABLE: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
+_SCOPE_OPTIONS: Final = operation_options(ScopeOptions, flags=SCOPE_FLAGS)
+_LIMIT_OPTIONS: Final = operation_options(
+    LimitOptions, flags={"exempt": "--exempt/--no-exempt"}, as_text=(*_REMOVABLE, "when_full")
+)
 
 
+@command("limit set", settings=("actor",), options=_SCOPE_OPTIONS | _LIMIT_OPTIONS, changes=True)
 def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
@@ -61,6 +63,7 @@ def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = 
     return 0
 
 
+@command("limit clear", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)
 def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
     """Remove a scope's limits, reverting to those in the configuration or inherited from '*'.
 
@@ -77,6 +80,7 @@ def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason =
     return 0
 
 
+@command("limit unblock", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)
 def unblock(
     session: CliSession,
     options: dict[str, Any],
@@ -99,6 +103,7 @@ def print_unblocked(session: CliSession, scope: LimitScope) -> None:
         session.out.document({"kind": scope.kind, "name": scope.name, "blocked": False})
 
 
+@command("limit list", ledger_wide=True)
 def list_(session: CliSession) -> int | None:
     """List active limits, blocks, pauses and tripped circuit breakers.
 
@@ -185,13 +190,3 @@ def _blocks_text(view: LimitView) -> str:
     if view.breaker != "closed":
         parts.append(f"breaker {view.breaker}")
     return ", ".join(parts) or "-"
-
-
-_SCOPE_OPTIONS: Final = operation_options(ScopeOptions, flags=SCOPE_FLAGS)
-_LIMIT_OPTIONS: Final = operation_options(
-    LimitOptions, flags={"exempt": "--exempt/--no-exempt"}, as_text=(*_REMOVABLE, "when_full")
-)
-command(group, "set", settings=("actor",), options=_SCOPE_OPTIONS | _LIMIT_OPTIONS, changes=True)(set_)
-command(group, "clear", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)(clear)
-command(group, "unblock", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)(unblock)
-command(group, "list", ledger_wide=True)(list_)

@@ -20,11 +20,7 @@ Listen = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "status metrics")(metrics)
-
-
+@command("status metrics")
 def metrics(session: CliSession, listen: Listen = None) -> int | None:
     """Print Prometheus metrics, or serve them with --listen.
 

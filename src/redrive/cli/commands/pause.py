@@ -41,12 +41,7 @@ Subject = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's commands to the top-level ``redrive`` command group."""
-    operation_command(app, "pause", pause, PauseMixin.pause, flags={**SCOPE_FLAGS, "duration": "--for"})
-    command(app, "resume", settings=("actor",), options=operation_options(ScopeOptions, flags=SCOPE_FLAGS))(resume)
-
-
+@operation_command("pause", PauseMixin.pause, flags={**SCOPE_FLAGS, "duration": "--for"})
 def pause(session: CliSession, options: dict[str, Any], subject: Subject = None, yes: UnusedYes = False) -> int | None:
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 
@@ -93,6 +88,7 @@ def _print_pause(session: CliSession, new_pause: NewPause, options: dict[str, An
     session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
 
 
+@command("resume", settings=("actor",), options=operation_options(ScopeOptions, flags=SCOPE_FLAGS))
 def resume(
     session: CliSession,
     options: dict[str, Any],

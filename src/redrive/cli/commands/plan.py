@@ -37,6 +37,7 @@ from redrive.process.dry_run import describe_change
 lazy from redrive.operations.replays.rules import is_stored
 
 
+@command("replay plan", settings=("actor",), options=PLAN_OPTIONS, changes=True)
 def create(
     session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: FixReason = None
 ) -> int | None:
@@ -76,6 +77,7 @@ def create(
     return 0
 
 
+@operation_command("replay list", Plans.list, without=("before", "after"), settings=("tenant",))
 def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     """List replay plans, newest first.
 
@@ -166,6 +168,7 @@ def show(session: CliSession, replay_id: str) -> int | None:
     return 0
 
 
+@operation_command("replay items", Plans.items, settings=("tenant",))
 def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """List the result of each delivery in a replay, oldest first.
 
@@ -194,6 +197,7 @@ def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> 
     return 0
 
 
+@command("replay diff", settings=("tenant",))
 def diff(session: CliSession, replay_id: ReplayId) -> int | None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan.
 
@@ -214,6 +218,7 @@ def diff(session: CliSession, replay_id: ReplayId) -> int | None:
     return 0
 
 
+@operation_command("replay approve", Plans.approve, settings=("tenant",))
 def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Approve another person's replay plan.
 
@@ -228,6 +233,7 @@ def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -
     return 0
 
 
+@operation_command("replay reject", Plans.reject, settings=("tenant",))
 def reject(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged.
 
@@ -238,6 +244,7 @@ def reject(session: CliSession, options: dict[str, Any], replay_id: ReplayId) ->
     return 0
 
 
+@command("replay rules", settings=("actor",), changes=True)
 def rules(
     session: CliSession,
     approve_over: Annotated[
@@ -274,14 +281,3 @@ def rules(
         session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
         session.out.note(f"to enforce it everywhere: redrive replay rules --approve-over {threshold} --reason policy")
     return 0
-
-
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "replay plan", settings=("actor",), options=PLAN_OPTIONS, changes=True)(create)
-    operation_command(app, "replay list", list_, Plans.list, without=("before", "after"), settings=("tenant",))
-    operation_command(app, "replay items", items, Plans.items, settings=("tenant",))
-    command(app, "replay diff", settings=("tenant",))(diff)
-    operation_command(app, "replay approve", approve, Plans.approve, settings=("tenant",))
-    operation_command(app, "replay reject", reject, Plans.reject, settings=("tenant",))
-    command(app, "replay rules", settings=("actor",), changes=True)(rules)

@@ -10,12 +10,12 @@ from redrive.cli.session import CliSession
 from redrive.endpoints.service import Endpoints
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    options = operation_options(Endpoints.portal_link, without=("portal_url",), flags={"expires_in": "--for"})
-    command(app, "token portal-link", settings=("actor",), options=options, changes=True)(portal_link)
-
-
+@command(
+    "token portal-link",
+    settings=("actor",),
+    options=operation_options(Endpoints.portal_link, without=("portal_url",), flags={"expires_in": "--for"}),
+    changes=True,
+)
 def portal_link(
     session: CliSession,
     portal_url: Annotated[str, typer.Argument(help="URL or path at which the portal is served", metavar="PORTAL_URL")],

@@ -23,11 +23,7 @@ Limit = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "ledger purge", settings=("retention", "actor"))(purge)
-
-
+@command("ledger purge", settings=("retention", "actor"))
 def purge(
     session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: OptionalReason = None
 ) -> int | None:

@@ -15,7 +15,6 @@ from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, NotFound
 from redrive.process.dry_run import stop_if_dry_run
 
-group = typer.Typer(help="Set up queues on RabbitMQ, SQS and Redis.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Name of the queue in the configuration", metavar="NAME")]
 Definitions = Annotated[
     bool,
@@ -31,6 +30,7 @@ Vhost = Annotated[
 ]
 
 
+@command("queue setup", changes=True)
 def setup(
     session: CliSession, name: Name, show_definitions: Definitions = False, iam: Iam = False, vhost: Vhost = None
 ) -> int | None:
@@ -88,6 +88,3 @@ async def _create_on_broker(session: CliSession, queue: QueueSettings) -> list[s
         return await set_up(queue, broker, lambda: session.app().ledger)
     finally:
         await broker.close()
-
-
-command(group, "setup", changes=True)(setup)

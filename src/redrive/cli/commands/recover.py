@@ -48,12 +48,7 @@ _ALL_LEFT_OUT: Final = "nothing can be recovered until the reasons above are res
 _NO_MATCH: Final = "nothing to recover; to see each current failure and its exact filters, run: redrive failures"
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    options = operation_options(RecoveryOptions, without=("attended",))
-    command(app, "recover", settings=("actor",), options=options)(recover)
-
-
+@command("recover", settings=("actor",), options=operation_options(RecoveryOptions, without=("attended",)))
 def recover(
     session: CliSession,
     options: dict[str, Any],

@@ -40,12 +40,7 @@ _MARKS: Final = {
 }
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    settings = ("mechanism", "tenant", "actor", "allowed_private", "allowed_ports", "allow_http")
-    command(app, "ledger rehearse", settings=settings)(rehearse)
-
-
+@command("ledger rehearse", settings=("mechanism", "tenant", "actor", "allowed_private", "allowed_ports", "allow_http"))
 def rehearse(
     session: CliSession, destination: Destination = None, junit: Junit = None, yes: Yes = False, dry_run: DryRun = False
 ) -> int | None:

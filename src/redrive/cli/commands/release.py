@@ -36,6 +36,7 @@ _CHECK_S: Final = 2.0
 OptionalReplayId = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
 
+@command("replay start", settings=("actor", "tenant"), changes=True)
 def start(session: CliSession, replay_id: ReplayId) -> int | None:
     """Start a planned replay.
 
@@ -49,6 +50,7 @@ def start(session: CliSession, replay_id: ReplayId) -> int | None:
     return 0
 
 
+@command("replay watch", settings=("tenant",), changes=True)
 def watch(session: CliSession, replay_id: ReplayId, wait: Wait = "1m") -> int | None:
     """Show a replay's progress and keep it advancing until it finishes.
 
@@ -110,6 +112,7 @@ def watch_and_report(
     return view, stop.is_set()
 
 
+@command("replay halt", settings=("actor", "tenant"), changes=True)
 def halt(
     session: CliSession,
     reason: Reason,
@@ -161,6 +164,7 @@ def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
         session.out.warn(obstacle.text)
 
 
+@operation_command("replay resume", Releases.resume, without=("attended",), settings=("tenant",))
 def resume(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Resume a halted replay.
 
@@ -184,6 +188,7 @@ def print_resumed(session: CliSession, view: ReplayView) -> None:
         )
 
 
+@command("replay set-rate", settings=("actor", "tenant"), changes=True)
 def set_rate(
     session: CliSession,
     replay_id: ReplayId,
@@ -200,6 +205,7 @@ def set_rate(
     return 0
 
 
+@command("replay end", settings=("actor", "tenant"), changes=True)
 def end(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan.
 
@@ -211,6 +217,7 @@ def end(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
     return 0
 
 
+@command("replay report", settings=("tenant",))
 def report(session: CliSession, replay_id: ReplayId) -> int | None:
     """Show a replay's results and failure reasons.
 
@@ -236,14 +243,3 @@ def _interruptible() -> Iterator[threading.Event]:
         yield stop
     finally:
         signal.signal(signal.SIGINT, previous_handler)
-
-
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "replay start", settings=("actor", "tenant"), changes=True)(start)
-    command(app, "replay watch", settings=("tenant",), changes=True)(watch)
-    command(app, "replay halt", settings=("actor", "tenant"), changes=True)(halt)
-    operation_command(app, "replay resume", resume, Releases.resume, without=("attended",), settings=("tenant",))
-    command(app, "replay set-rate", settings=("actor", "tenant"), changes=True)(set_rate)
-    command(app, "replay end", settings=("actor", "tenant"), changes=True)(end)
-    command(app, "replay report", settings=("tenant",))(report)

@@ -2,8 +2,6 @@
 
 from typing import Any
 
-import typer
-
 from redrive.cli.bulk import Ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.release import follow_replay
@@ -24,11 +22,7 @@ from redrive.process.dry_run import current_dry_run, describe_change
 lazy from redrive.operations.bulk.candidates import to_waiting_filter
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "replay", settings=("actor",), options=PLAN_OPTIONS, changes=True)(replay)
-
-
+@command("replay", settings=("actor",), options=PLAN_OPTIONS, changes=True)
 def replay(
     session: CliSession,
     options: dict[str, Any],

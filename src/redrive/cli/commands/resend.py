@@ -35,12 +35,9 @@ _EXPECTED_IN_BACKFILL: Final = {
 }
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    without, flags = ("seen", "start", "attended"), {"halt_percent": "--halt-at"}
-    operation_command(app, "resend", resend, ResendMixin.resend, without=without, flags=flags)
-
-
+@operation_command(
+    "resend", ResendMixin.resend, without=("seen", "start", "attended"), flags={"halt_percent": "--halt-at"}
+)
 def resend(
     session: CliSession,
     options: dict[str, Any],

@@ -19,6 +19,7 @@ NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"
 _Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
 
 
+@command("sweep suggest")
 def suggest(
     session: CliSession,
     table: Annotated[str, typer.Argument(help="The table to clean up, optionally as SCHEMA.TABLE", metavar="TABLE")],
@@ -41,6 +42,7 @@ def suggest(
     return 0
 
 
+@command("sweep check")
 def check(
     session: CliSession,
     policy: Annotated[
@@ -90,6 +92,7 @@ def check(
     return EXIT_BLOCKED if failed_policies else 0
 
 
+@operation_command("sweep install", Sweeps.install)
 def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> int | None:
     """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent.
 
@@ -123,6 +126,7 @@ def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> 
     return 0
 
 
+@operation_command("sweep uninstall", Sweeps.uninstall)
 def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, yes: Yes = False) -> int | None:
     """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives.
 
@@ -156,11 +160,3 @@ def _print_sql(session: CliSession, script: str) -> int:
     else:
         session.out.document({"sql": script})
     return 0
-
-
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "sweep suggest")(suggest)
-    command(app, "sweep check")(check)
-    operation_command(app, "sweep install", install, Sweeps.install)
-    operation_command(app, "sweep uninstall", uninstall, Sweeps.uninstall)

@@ -3,8 +3,6 @@
 from contextlib import suppress
 from typing import Any
 
-import typer
-
 from redrive.cli.bulk import Ids, confirm_and_apply, dead_letter_filter, read_ids, selection_options
 from redrive.cli.command import ReasonOrPreview, Yes, command
 from redrive.cli.operation_options import operation_options
@@ -16,11 +14,7 @@ from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.operations.retry.entry import RetryOptions
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "delivery retry", settings=("actor",), options=operation_options(RetryOptions), changes=True)(retry)
-
-
+@command("delivery retry", settings=("actor",), options=operation_options(RetryOptions), changes=True)
 def retry(
     session: CliSession,
     options: dict[str, Any],

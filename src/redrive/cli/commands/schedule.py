@@ -20,7 +20,6 @@ from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, Schedu
 from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.tables.schedule_timing import read_timing
 
-group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
 Fail = Annotated[
     bool,
@@ -57,6 +56,7 @@ def _service_for(session: CliSession, name: str) -> Schedules | TenantSchedules:
     return _schedules(session) if _find_tenant_schedule(session, name) is None else session.backend().tenant_schedules
 
 
+@command("schedule list", settings=("tenant",))
 def list_(
     session: CliSession,
     fail: Fail = False,
@@ -116,6 +116,7 @@ def _print_declared(session: CliSession, schedules: Sequence[ScheduleView], now:
         session.out.note("if a late schedule was deleted on purpose, run: redrive schedule remove NAME --reason TEXT")
 
 
+@command("schedule next", settings=("tenant",))
 def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     """Show a schedule's upcoming run times, in UTC and in its own time zone.
 
@@ -139,6 +140,7 @@ def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     return 0
 
 
+@operation_command("schedule run", Schedules.run, settings=("tenant",))
 def run(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Trigger one run of a schedule, even if it is paused.
 
@@ -161,6 +163,9 @@ def run(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     return 0
 
 
+@operation_command(
+    "schedule backfill", Schedules.backfill, flags={"since": "--from", "until": "--to"}, settings=("tenant",)
+)
 def backfill(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Run a schedule for the due times that it missed in a past period, oldest first.
 
@@ -197,6 +202,7 @@ def _backfill_tenant(
     return len(missed)
 
 
+@operation_command("schedule pause", Schedules.pause, settings=("tenant",))
 def pause(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Pause a schedule. A run in progress is allowed to finish.
 
@@ -206,6 +212,7 @@ def pause(session: CliSession, name: Name, options: dict[str, Any]) -> int | Non
     return 0
 
 
+@operation_command("schedule resume", Schedules.resume, settings=("tenant",))
 def resume(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill.
 
@@ -215,6 +222,7 @@ def resume(session: CliSession, name: Name, options: dict[str, Any]) -> int | No
     return 0
 
 
+@operation_command("schedule remove", Schedules.remove, settings=("tenant",))
 def remove(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Remove a schedule that the application no longer defines. Its history and deliveries are kept.
 
@@ -232,6 +240,7 @@ def remove(session: CliSession, name: Name, options: dict[str, Any]) -> int | No
     return 0
 
 
+@operation_command("schedule history", Schedules.history, without=("before",), settings=("tenant",))
 def history(session: CliSession, name: Name, options: dict[str, Any], limit: Limit = 20) -> int | None:
     """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it.
 
@@ -276,15 +285,3 @@ def _state_text(view: ScheduleView | TenantScheduleView, now: int) -> str:
     if view.running:
         return "running" if view.next_at > now else "running; the next run waits for it to finish"
     return "on time" if isinstance(view, TenantScheduleView) or view.live else "no worker has this schedule"
-
-
-command(group, "list", settings=("tenant",))(list_)
-command(group, "next", settings=("tenant",))(next_)
-operation_command(group, "run", run, Schedules.run, settings=("tenant",))
-operation_command(
-    group, "backfill", backfill, Schedules.backfill, flags={"since": "--from", "until": "--to"}, settings=("tenant",)
-)
-operation_command(group, "pause", pause, Schedules.pause, settings=("tenant",))
-operation_command(group, "resume", resume, Schedules.resume, settings=("tenant",))
-operation_command(group, "remove", remove, Schedules.remove, settings=("tenant",))
-operation_command(group, "history", history, Schedules.history, without=("before",), settings=("tenant",))

@@ -15,7 +15,6 @@ from redrive.domain.text import decode_text
 from redrive.errors import NotFound
 from redrive.webhooks.schemas import schema_name
 
-group = typer.Typer(help="Manage the JSON Schemas that validate event payloads.", no_args_is_help=True)
 EventType = Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")]
 SchemaVersion = Annotated[
     int | None,
@@ -27,6 +26,7 @@ SchemaVersion = Annotated[
 ]
 
 
+@command("destination schema set", settings=("actor",), changes=True)
 def set_(
     session: CliSession,
     event_type: EventType,
@@ -49,6 +49,7 @@ def set_(
     return 0
 
 
+@command("destination schema list")
 def list_(session: CliSession) -> int | None:
     """List the event types and versions that have a schema.
 
@@ -72,6 +73,7 @@ def list_(session: CliSession) -> int | None:
     return 0
 
 
+@command("destination schema remove", settings=("actor",), changes=True)
 def remove(
     session: CliSession, event_type: EventType, reason: OptionalReason = None, version: SchemaVersion = None
 ) -> int | None:
@@ -96,8 +98,3 @@ def remove(
 
 def _record(event_type: str, version: int | None, schema: object) -> dict[str, Any]:
     return {"event_type": event_type, "schema": schema} | ({} if version is None else {"version": version})
-
-
-command(group, "set", settings=("actor",), changes=True)(set_)
-command(group, "list")(list_)
-command(group, "remove", settings=("actor",), changes=True)(remove)

@@ -78,15 +78,7 @@ _MAX_CHECK_WIDTH = 40
 """The widest column of a piped ``redrive check``. Some values, such as the retention periods, are whole sentences."""
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "init", changes=True)(init)
-    command(app, "ledger migrate", changes=True)(migrate)
-    command(app, "check", settings=("retention", "mechanism"))(check)
-    command(app, "config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])(config)
-    command(app, "config version")(version)
-
-
+@command("init", changes=True)
 def init(
     session: CliSession, allow_published: AllowPublished = False, force_services: ForceServices = False
 ) -> int | None:
@@ -198,6 +190,7 @@ def _suggest_first_steps(session: CliSession) -> None:
         session.out.note(line)
 
 
+@command("ledger migrate", changes=True)
 def migrate(
     session: CliSession,
     sql: ShowSql = False,
@@ -298,6 +291,7 @@ def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMig
         session.out.note(f"once every worker runs redrive {__version__}, run: redrive ledger migrate --finish")
 
 
+@command("check", settings=("retention", "mechanism"))
 def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     """Check the installation, and its readiness for production.
 
@@ -429,6 +423,7 @@ def _check_proxy(session: CliSession) -> list[CheckResult]:
     return [warning("proxy", f"none: webhooks and alerts ignore {variable}", advice)]
 
 
+@command("config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])
 def config(session: CliSession) -> int | None:
     """Show every setting with its value and source.
 
@@ -476,6 +471,7 @@ def _format_setting(name: str, value: Any) -> str:
     return str(value)
 
 
+@command("config version")
 def version(session: CliSession) -> int | None:
     """Show the versions of redrive, Python and the database driver.
 

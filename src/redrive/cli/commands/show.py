@@ -30,11 +30,7 @@ Result = Annotated[bool, typer.Option("--result", help="Print only a job's resul
 Metadata = Annotated[bool, typer.Option("--metadata", help="Print only a job's metadata; the read is audited")]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "show", settings=("actor", "tenant"))(show)
-
-
+@command("show", settings=("actor", "tenant"))
 def show(
     session: CliSession,
     subject: Subject,

@@ -29,11 +29,7 @@ List = Annotated[bool, typer.Option("--list", help="List the built-in scenarios"
 Print = Annotated[bool, typer.Option("--print", help="Print the scenario's TOML instead of running it")]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "policy simulate")(simulate)
-
-
+@command("policy simulate")
 def simulate(
     session: CliSession,
     scenario: Name = None,

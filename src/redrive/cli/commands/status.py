@@ -50,11 +50,7 @@ _RECENT_PURGE_US = 8 * DAY
 _STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "status", settings=("retention",), ledger_wide=True)(status)
-
-
+@command("status", settings=("retention",), ledger_wide=True)
 def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | None:
     """Show overall health, delivery counts, queues and workers.
 

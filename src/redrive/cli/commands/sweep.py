@@ -10,16 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import UnusedYes, command
-from redrive.cli.commands.sweep_archive import (
-    Sweep,
-    explain_policy_name,
-    export,
-    move_tenant,
-    print_archive,
-    print_undo_period,
-    restore,
-)
-from redrive.cli.commands.sweep_erase import erase
+from redrive.cli.commands.sweep_archive import Sweep, explain_policy_name, print_archive, print_undo_period
 from redrive.cli.commands.sweep_output import describe_cutoff, describe_held, print_impact, print_impact_counts
 from redrive.cli.delivery_rows import print_filled_columns
 from redrive.cli.operation_options import operation_command
@@ -39,7 +30,6 @@ lazy from redrive.sweeps.runs.confirmation import SUPERSEDED_BY
 lazy from redrive.sweeps.runs.counting import TenantBacklog
 lazy from redrive.sweeps.selection.impact import Impact
 
-group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
 Until = Annotated[
     str, typer.Option("--until", help="Timestamp before which the archived rows do not expire", metavar="TIME")
@@ -70,6 +60,7 @@ def _of_selected_tenant[Result: (TenantBacklog, TenantView)](
     return (result for result in results if result.tenant == tenant)
 
 
+@operation_command("sweep plan", Sweeps.plan, without=("after",))
 def plan(
     session: CliSession,
     policy: Policy,
@@ -122,6 +113,7 @@ def plan(
     return 0
 
 
+@operation_command("sweep run", Sweeps.run)
 def run(session: CliSession, policy: Policy, options: dict[str, Any], no_counts: NoCounts = False) -> int | None:
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
@@ -178,6 +170,7 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
     )
 
 
+@operation_command("sweep confirm", Sweeps.confirm)
 def confirm(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
     """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log.
 
@@ -188,6 +181,7 @@ def confirm(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Unu
     return 0
 
 
+@command("sweep forecast")
 def forecast(session: CliSession, policy: Policy) -> int | None:
     """Estimate the duration of a policy's next sweep, and whether it fits the schedule.
 
@@ -201,6 +195,7 @@ def forecast(session: CliSession, policy: Policy) -> int | None:
     return 0
 
 
+@command("sweep list")
 def list_(
     session: CliSession,
     policy: Annotated[str | None, typer.Argument(help="Filter by cleanup policy", metavar="POLICY")] = None,
@@ -258,6 +253,7 @@ def show(session: CliSession, sweep: str) -> int | None:
     return 0
 
 
+@command("sweep report")
 def report(
     session: CliSession,
     sweep: Sweep,
@@ -310,6 +306,7 @@ def report(
     return 0
 
 
+@command("sweep verify")
 def verify(session: CliSession, sweep: Sweep) -> int | None:
     """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes.
 
@@ -328,6 +325,7 @@ def verify(session: CliSession, sweep: Sweep) -> int | None:
     return 1 if proof.problems else 0
 
 
+@operation_command("sweep cancel", Sweeps.cancel)
 def cancel(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Cancel a sweep. It deletes nothing after this command returns.
 
@@ -338,6 +336,7 @@ def cancel(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | 
     return 0
 
 
+@operation_command("sweep resume", Sweeps.resume)
 def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Resume a sweep that was cancelled, or interrupted while starting.
 
@@ -350,6 +349,7 @@ def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | 
     return EXIT_UNCONFIRMED if view.awaits_confirmation else 0
 
 
+@operation_command("sweep extend", Sweeps.extend)
 def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, Any]) -> int | None:
     """Extend the undo period of a sweep's archived rows. Never shortens it.
 
@@ -427,21 +427,3 @@ def _forecast_text(estimate: Forecast) -> str:
     if estimate.too_long and estimate.period_us is not None:
         return f"{text}: longer than the {format_span(estimate.period_us)} from one sweep to the next"
     return text
-
-
-_RESTORE_FLAGS = {"values": "--value", "rename_tables": "--rename-table", "rename_columns": "--rename-column"}
-_POLICY_FLAG = {"policies": "--policy"}
-operation_command(group, "plan", plan, Sweeps.plan, without=("after",))
-operation_command(group, "run", run, Sweeps.run)
-operation_command(group, "confirm", confirm, Sweeps.confirm)
-command(group, "forecast")(forecast)
-command(group, "list")(list_)
-command(group, "report")(report)
-command(group, "verify")(verify)
-operation_command(group, "cancel", cancel, Sweeps.cancel)
-operation_command(group, "resume", resume, Sweeps.resume)
-operation_command(group, "restore", restore, Sweeps.restore, Sweeps.preview_restore, flags=_RESTORE_FLAGS)
-operation_command(group, "extend", extend, Sweeps.extend)
-operation_command(group, "move-tenant", move_tenant, Sweeps.move_tenant, flags=_POLICY_FLAG)
-operation_command(group, "erase", erase, Sweeps.erase, Sweeps.preview_erase, without=("tenant",), flags=_POLICY_FLAG)
-operation_command(group, "export", export, Sweeps.export, settings=("actor",))

@@ -8,11 +8,13 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import Yes
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.errors import NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
+from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.archives.archive_report import ArchiveView
 lazy from redrive.sweeps.catalog.triggers import CHOICE_HINT, require_choice
 lazy from redrive.sweeps.restores.restore import RestoreReport
@@ -21,9 +23,11 @@ lazy from redrive.sweeps.selection.impact import Impact
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 EXIT_CONFLICTS = 5
 """The exit status if a restore leaves records in the archive."""
+_RESTORE_FLAGS = {"values": "--value", "rename_tables": "--rename-table", "rename_columns": "--rename-column"}
 _LITERALS = {"true": True, "false": False, "null": None}
 
 
+@operation_command("sweep restore", Sweeps.restore, Sweeps.preview_restore, flags=_RESTORE_FLAGS)
 def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Put back the rows that a sweep archived. Without --reason, only shows a preview.
 
@@ -55,6 +59,7 @@ def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes
     return EXIT_CONFLICTS if report.conflicted else 0
 
 
+@operation_command("sweep export", Sweeps.export, settings=("actor",))
 def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log.
 
@@ -70,6 +75,7 @@ def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | 
     return 0
 
 
+@operation_command("sweep move-tenant", Sweeps.move_tenant, flags={"policies": "--policy"})
 def move_tenant(
     session: CliSession,
     old: Annotated[str, typer.Argument(help="Key that the tenant had in the swept tables", metavar="OLD")],

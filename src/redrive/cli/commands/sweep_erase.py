@@ -5,16 +5,21 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import Yes
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
+from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.archives.requested_erasure import ArchiveErasureReport
 lazy from redrive.sweeps.policies.scope import PERMANENT_TENANTS_HINT
 
 EXIT_REMAINING = 5
 
 
+@operation_command(
+    "sweep erase", Sweeps.erase, Sweeps.preview_erase, without=("tenant",), flags={"policies": "--policy"}
+)
 def erase(
     session: CliSession,
     name: Annotated[

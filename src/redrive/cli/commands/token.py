@@ -14,9 +14,10 @@ from redrive.domain.actor import Role
 from redrive.domain.text import plural
 from redrive.errors import InvalidInput
 
-group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 
-
+@operation_command(
+    "token create", Tokens.create, flags={"tenants": "--only", "event_types": "--event-type", "lasts_us": "--for"}
+)
 def create(
     session: CliSession,
     options: dict[str, Any],
@@ -51,6 +52,7 @@ def create(
     return 0
 
 
+@command("token list")
 def list_(session: CliSession) -> int | None:
     """List all tokens, including expired and revoked ones, newest first.
 
@@ -93,6 +95,7 @@ def _describe_work(token: TokenView) -> str:
     return "all work" if token.event_types is None else ", ".join(token.event_types)
 
 
+@operation_command("token revoke", Tokens.revoke, without=("token_id",))
 def revoke(
     session: CliSession,
     token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
@@ -110,6 +113,7 @@ def revoke(
     return 0
 
 
+@operation_command("token revoke-sessions", Tokens.revoke_sessions)
 def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
     """Revoke the sign-in links and end the sessions of a tenant or a user.
 
@@ -125,10 +129,3 @@ def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
     scope = "" if session.selected_tenant is None else f" in tenant {session.selected_tenant}"
     session.out.line(f"revoked {plural(revocation.links, 'link')} and {plural(revocation.sessions, 'session')}{scope}")
     return 0
-
-
-_CREATE_FLAGS = {"tenants": "--only", "event_types": "--event-type", "lasts_us": "--for"}
-operation_command(group, "create", create, Tokens.create, flags=_CREATE_FLAGS)
-command(group, "list")(list_)
-operation_command(group, "revoke", revoke, Tokens.revoke, without=("token_id",))
-operation_command(group, "revoke-sessions", revoke_sessions, Tokens.revoke_sessions)

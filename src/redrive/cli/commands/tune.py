@@ -86,11 +86,7 @@ HtmlFile = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "policy tune")(tune)
-
-
+@command("policy tune")
 def tune(
     session: CliSession,
     *,

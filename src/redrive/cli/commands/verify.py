@@ -18,11 +18,7 @@ Repair = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's command."""
-    command(app, "ledger verify", settings=("actor",), changes=True)(verify)
-
-
+@command("ledger verify", settings=("actor",), changes=True)
 def verify(session: CliSession, repair_clock: Repair = False, reason: OptionalReason = None) -> int | None:
     """Check that each delivery's state matches its history.
 

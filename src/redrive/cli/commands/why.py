@@ -27,12 +27,7 @@ Target = Annotated[
 ]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    operation_command(app, "why", why, Insight.why)
-    operation_command(app, "status stats", show_statistics, Insight.statistics, ledger_wide=True)
-
-
+@operation_command("why", Insight.why)
 def why(session: CliSession, options: dict[str, Any], target: Target = None) -> int | None:
     """Explain why deliveries are not running.
 
@@ -105,6 +100,7 @@ def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
     return document
 
 
+@operation_command("status stats", Insight.statistics, ledger_wide=True)
 def show_statistics(session: CliSession, options: dict[str, Any]) -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 

@@ -9,8 +9,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from redrive.cli import hangs
-from redrive.cli.command import CliGroup, command, default
+from redrive.cli.command import command
 from redrive.cli.output import format_ago, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS, flag_name
@@ -87,18 +86,7 @@ ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
 ProbePipe = Annotated[int | None, typer.Option("--probe-pipe", hidden=True)]
 
 
-def register(app: typer.Typer) -> None:
-    """Register this module's commands."""
-    command(app, "up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))(up)
-    group = typer.Typer()
-    default(group, settings=(*_WORKER_SETTINGS, "processes", "probe"))(worker)
-    command(group, "list")(list_)
-    hangs.register(group)
-    app.add_typer(group, name="worker", cls=CliGroup)
-    relay_settings = ("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe")
-    command(app, "worker relay", settings=relay_settings)(relay)
-
-
+@command("up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))
 def up(
     session: CliSession, until_idle: UntilIdle = False, reload: Reload = False, reloader_pipe: ReloaderPipe = None
 ) -> int | None:
@@ -120,6 +108,7 @@ def up(
         return _run_worker(session, "up", until_idle, server_context=sites, probe_fd=probe_fd)
 
 
+@command("worker", settings=(*_WORKER_SETTINGS, "processes", "probe"))
 def worker(
     session: CliSession,
     until_idle: UntilIdle = False,
@@ -166,6 +155,10 @@ def worker(
     return _supervise(session, until_idle, linger_s)
 
 
+@command(
+    "worker relay",
+    settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe"),
+)
 def relay(session: CliSession) -> int | None:
     """Signal due work to a broker, so that workers can scale to zero.
 
@@ -428,6 +421,7 @@ def _command_line(session: CliSession, *words: str, mode: Iterable[str] = (), om
     return [os.fspath(argument) for argument in arguments]
 
 
+@command("worker list")
 def list_(session: CliSession) -> int | None:
     """List the workers that have not shut down.
 

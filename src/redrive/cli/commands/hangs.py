@@ -3,8 +3,6 @@
 import shlex
 from typing import Any
 
-import typer
-
 from redrive.cli.command import UnusedYes
 from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_time, plural
@@ -14,12 +12,7 @@ lazy from redrive.cli.timeline_output import print_frames
 lazy from redrive.ledger.stats.hangs import end_command
 
 
-def register(group: typer.Typer) -> None:
-    """Add this module's commands to the ``worker`` group."""
-    operation_command(group, "stacks", stacks, Hangs.stacks)
-    operation_command(group, "interrupt", interrupt, Hangs.interrupt)
-
-
+@operation_command("worker stacks", Hangs.stacks)
 def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
     """Show the live stacks of long-running and hung attempts.
 
@@ -48,6 +41,7 @@ def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
     return 0
 
 
+@operation_command("worker interrupt", Hangs.interrupt)
 def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
     """End a hung handler's stalled attempts, without restarting workers.
 
