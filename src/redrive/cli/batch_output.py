@@ -9,13 +9,13 @@ from redrive.domain.recovery import RecoveryOption
 _MAX_DEAD_LETTERS: Final = 10
 
 
-def show_batch(session: CliSession, batch_id: str) -> int:
+def show_batch(session: CliSession, batch_id: str) -> None:
     """Print a batch's state, its callbacks and its first dead members."""
     batches = session.backend().batches
     view, now = batches.show(batch_id), session.now()
     if not session.out.is_table:
         session.out.document(view.as_dict())
-        return 0
+        return
     counts = {name: getattr(view, name) for name in ("succeeded", "waiting", "running", "dead", "cancelled")}
     breakdown = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
     can_recover = view.state == "failed" and view.closed_at is None
@@ -42,7 +42,6 @@ def show_batch(session: CliSession, batch_id: str) -> int:
         if can_recover:
             fields += _recovery_commands(session, [member.delivery for member in dead_members])
     session.out.print_fields(fields)
-    return 0
 
 
 def _recovery_commands(session: CliSession, delivery_ids: list[str]) -> list[tuple[str, str]]:

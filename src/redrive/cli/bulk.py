@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final, cast
 
 import typer
 
-from redrive.cli.command import check_reason
 from redrive.cli.id_file import parse_ids
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
@@ -61,8 +60,6 @@ def confirm_and_apply(
     still need attention.
     """
     output, result = session.out, preview
-    if reason is not None:
-        check_reason(reason)
     if output.is_table:
         _print_preview(session, preview)
     if reason is not None and preview.has_effect:

@@ -183,14 +183,14 @@ class CliGroup(_Presentation, TyperGroup):
         return super().resolve_command(ctx, args)
 
 
-def command[**P, R: int | None](
+def command[Function: Callable[..., int | None]](
     path: str,
     *,
     settings: Sequence[str] = (),
     options: Mapping[str, Any] | None = None,
     ledger_wide: bool = False,
     changes: bool = False,
-) -> Callable[[Callable[P, R]], Callable[P, R]]:
+) -> Callable[[Function], Function]:
     """Return a decorator that registers ``function(session, ...)`` as the command ``path``, such as ``dead list``.
 
     The function may return an exit code, and its docstring is the help text. The command also accepts the
@@ -201,7 +201,7 @@ def command[**P, R: int | None](
     :mod:`redrive.process.dry_run` for effects outside the ledger.
     """
 
-    def register(function: Callable[..., Any]) -> Callable[..., Any]:
+    def register(function: Function) -> Function:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
         function_params.pop("session")
         function_params.pop("options", None)
@@ -229,6 +229,8 @@ def command[**P, R: int | None](
             def call() -> int | None:
                 if options is not None:  # here, so that an invalid value is reported like any other error
                     arguments["options"] = _read_options(arguments["options"], options)
+                if (reason := arguments.get("options", {}).get("reason", arguments.get("reason"))) is not None:
+                    check_reason(reason)
                 if has_change_options:
                     refuse_missing(without_none(**filters))
                 if is_dry_run:
@@ -383,7 +385,7 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
         _name_flag_in_error(ctx, exc)
         _name_tenant_in_error(session, exc)
         exc.hint = exc.hint and offer_other_ledger(exc.hint)
-        output.error(exc)
+        output.failure(exc.as_dict())
         if output.verbosity > 0 and exc.__cause__ is not None and output.is_table:
             sys.stderr.write(format_traceback(exc.__cause__))
         return exc.exit_status
@@ -393,10 +395,6 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
     except BrokenPipeError:
         silence_stdout()
         return session.status
-    except OSError as exc:
-        if exc.errno not in WRITE_ERRNOS:
-            return report_unexpected_error(output, exc)
-        return report_write_error(output, exc)
     except Exception as exc:
         return report_unexpected_error(output, exc)
     finally:
@@ -404,7 +402,7 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
     return status
 
 
-def report_write_error(out: Output, exc: OSError) -> int:
+def _report_write_error(out: Output, exc: OSError) -> int:
     """Report a failure to write the output, such as a full disk, and return the exit code."""
     silence_stdout()
     out.failure(
@@ -426,6 +424,8 @@ def silence_stdout() -> None:
 
 def report_unexpected_error(out: Output, exc: Exception) -> int:
     """Report an unexpected exception, with its traceback if ``-v`` was passed, and return the exit code."""
+    if isinstance(exc, OSError) and exc.errno in WRITE_ERRNOS:
+        return _report_write_error(out, exc)
     frame = traceback.extract_tb(exc.__traceback__)[-1] if exc.__traceback__ else None
     location = f" at {os.path.basename(frame.filename)}:{frame.lineno}" if frame else ""  # noqa: PTH119 - display only
     out.failure(

@@ -24,7 +24,7 @@ def check_change(change: Callable[[], object]) -> None:
         change()
 
 
-def run_dry(output: Output, function: Callable[[], int | None]) -> int | None:
+def run_dry(output: Output, function: Callable[[], int | None]) -> int:
     """Call ``function`` up to its first change, print what it would change, and return the exit code."""
     status: int | None = None
     with dry_run() as report:

@@ -7,10 +7,7 @@ import typer
 
 from redrive.cli.session import CliSession
 from redrive.errors import NotFound
-from redrive.ledger.queries.criteria import (
-    DeadLetterFilter,
-    DeliveryFilter,
-)
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
@@ -24,18 +21,38 @@ Limit = Annotated[int, typer.Option("--limit", help="Maximum number of results")
 All = Annotated[bool, typer.Option("--all", help="List all results, ignoring --limit")]
 
 
-def print_pages(session: CliSession, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
-    """Print each page as a table, followed by the cursor of the next page."""
-    has_items, cursor = False, None
-    for page in pages:
-        cursor = page.next
-        if page.items:
-            show(page.items)
-            has_items = True
+def print_pages(
+    session: CliSession,
+    pages: Iterator[Any],
+    print_table: Callable[[Any], None],
+    to_json: Callable[[Any], dict[str, Any]],
+    describe_empty: Callable[[], str],
+    trailer: dict[str, Any] | None = None,
+) -> None:
+    """Print each page as a table, or its items as JSON, followed by the cursor of the next page.
+
+    ``trailer`` has further properties of the JSON document, which reading the pages may add.
+    """
+    pagination = {} if trailer is None else trailer
+    pagination["next"] = None
+
+    def filled_pages() -> Iterator[Any]:
+        for page in pages:
+            pagination["next"] = page.next
+            if page.items:
+                yield page.items
+
+    if not session.out.is_table:
+        session.out.records((to_json(item) for items in filled_pages() for item in items), pagination)
+        return
+    has_items = False
+    for items in filled_pages():
+        print_table(items)
+        has_items = True
     if not has_items:
-        session.out.note(nothing())
-    if cursor is not None:
-        session.out.note(f"for more results, pass --after {cursor}, or --all")
+        session.out.note(describe_empty())
+    if pagination["next"] is not None:
+        session.out.note(f"for more results, pass --after {pagination['next']}, or --all")
 
 
 def iter_pages(search: Callable[[str | None, int], Any], after: str | None, limit: int, every: bool) -> Iterator[Any]:
@@ -51,24 +68,9 @@ def iter_pages(search: Callable[[str | None, int], Any], after: str | None, limi
             return
 
 
-def iter_json_items(
-    pages: Iterator[Any], names: Mapping[str, str], following: dict[str, Any]
-) -> Iterator[dict[str, Any]]:
-    """Yield the items as JSON objects, and store the next page's cursor in ``following``."""
-    for page in pages:
-        for item in page.items:
-            yield with_destination_name(item.as_dict(), names)
-        following["next"] = page.next
-
-
 def with_destination_name(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
     """Add ``destination_name`` to a record's JSON."""
     return {**shown, "destination_name": names.get(shown["destination"])}
-
-
-def destination_id(session: CliSession, name: str | None, tenant: str | None, handler: str | None = None) -> str | None:
-    """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
-    return name and session.operations.naming.destination_key(name, tenant=tenant, handler=handler)
 
 
 def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:

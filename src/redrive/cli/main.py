@@ -17,10 +17,8 @@ from redrive import __version__
 from redrive.cli.command import (
     EXIT_INTERRUPTED,
     OPTIONS_WITH_VALUE,
-    WRITE_ERRNOS,
     CliGroup,
     report_unexpected_error,
-    report_write_error,
     root,
     silence_stdout,
 )
@@ -40,8 +38,9 @@ class RootGroup(CliGroup):
     """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
 
     def __init__(self, **attributes: Any) -> None:
-        commands = {name: LazyCommand(name, title) for title, section in SECTIONS.items() for name in section}
-        super().__init__(**attributes | {"commands": commands})
+        super().__init__(**attributes)
+        commands: Any = {name: LazyCommand(name, title) for title, section in SECTIONS.items() for name in section}
+        self.commands = commands
 
     def main(self, args: Sequence[str] | None = None, *extra_args: Any, **extra: Any) -> Any:
         """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
@@ -59,16 +58,9 @@ class RootGroup(CliGroup):
             status = 0
         except KeyboardInterrupt, typer.Abort:
             status = EXIT_INTERRUPTED
-        except OSError as exc:
-            status = (
-                report_write_error(output, exc) if exc.errno in WRITE_ERRNOS else report_unexpected_error(output, exc)
-            )
         except Exception as exc:
-            status = (
-                _report_usage_error(output, exc)
-                if hasattr(exc, "format_message")
-                else report_unexpected_error(output, exc)
-            )
+            report = _report_usage_error if hasattr(exc, "format_message") else report_unexpected_error
+            status = report(output, exc)
         sys.exit(status)
 
 

@@ -25,14 +25,14 @@ _METAVARS: Final = {Rate: "RATE", datetime: "TIME", timedelta: "TIME", int: "N"}
 _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
 
 
-def operation_command[**P, R: int | None](
+def operation_command[Function: Callable[..., int | None]](
     path: str,
     *operations: Callable[..., Any],
     without: Collection[str] = (),
     flags: Mapping[str, str] = frozendict(),
     settings: Collection[str] = (),
     ledger_wide: bool = False,
-) -> Callable[[Callable[P, R]], Callable[P, R]]:
+) -> Callable[[Function], Function]:
     """Like :func:`command`, with the operations' arguments as ``options``, except those that the function takes itself.
 
     If an operation changes state, the command gets ``--dry-run`` and the actor setting.
@@ -40,7 +40,7 @@ def operation_command[**P, R: int | None](
     changes = any(declaration_of(method).changes for method in operations)
     settings = ("actor", *settings) if changes else tuple(settings)
 
-    def register(function: Callable[P, R]) -> Callable[P, R]:
+    def register(function: Function) -> Function:
         options = operation_options(*operations, without={*without, *parameter_names(function)}, flags=flags)
         return command(path, settings=settings, options=options, ledger_wide=ledger_wide, changes=changes)(function)
 
@@ -133,6 +133,6 @@ def _help_text(field: RequestField, flag_names: Mapping[str, str]) -> str:
     if get_origin(_value_type(field)) is list:
         text += "; repeatable"
     is_described = "Defaults to" in text or field.has_unit
-    if type(field.default) in (int, float, str, Rate) and not is_described:
+    if type(field.default) in (int, float, str, Rate) and field.default != "" and not is_described:
         text += f" (default: {field.default})"
     return text

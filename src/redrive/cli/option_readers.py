@@ -5,7 +5,6 @@ from datetime import datetime
 from typing import Any, get_origin
 
 from redrive.access.request import RequestField
-from redrive.cli.command import check_reason
 from redrive.cli.values import read_instant, read_seconds
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
@@ -15,8 +14,6 @@ from redrive.errors import InvalidInput
 def find_reader(field: RequestField, flag: str) -> Callable[[Any], Any] | None:
     """Return the function that converts an option's value, or None if the operation takes it as it is."""
     param = flag.removeprefix("--").replace("-", "_")
-    if field.name == "reason":
-        return _read_reason
     if field.name.endswith("_us"):
         return lambda text: duration_us(text, param)
     if field.name.endswith("_s"):
@@ -35,11 +32,6 @@ def find_reader(field: RequestField, flag: str) -> Callable[[Any], Any] | None:
 def takes_pairs(field: RequestField) -> bool:
     """Return whether a field is a mapping, whose option is repeated as ``NAME=VALUE``."""
     return len(field.types) == 1 and get_origin(field.types[0]) is Mapping
-
-
-def _read_reason(reason: str) -> str:
-    check_reason(reason)
-    return reason
 
 
 def _read_pairs(pairs: list[str], flag: str, param: str) -> dict[str, str]:

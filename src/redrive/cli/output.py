@@ -176,6 +176,13 @@ class Output:
         indent = 2 if self.mode is OutputMode.JSON else None
         self._write(json.dumps(data, indent=indent, allow_nan=False) + "\n")
 
+    def result(self, text: str, document: Any) -> None:
+        """Print a command's result as one line, or as a document in the JSON modes."""
+        if self.is_table:
+            self.line(text)
+        else:
+            self.document(document)
+
     def records(self, items: Iterable[Mapping[str, Any]], after: Mapping[str, Any] | None = None) -> None:
         """Stream a list as ``{"items": [...], ...after}``, or as one line per item in ``jsonl`` mode."""
         if self.mode is OutputMode.JSONL:
@@ -298,12 +305,8 @@ class Output:
         if self.is_table and not self._log_as_json(logging.WARNING, text):
             self._print_message(text, "warning: ", "bold yellow")
 
-    def error(self, error: RedriveError) -> None:
-        """Print an error and its hint to stderr, as one document in the JSON modes."""
-        self.failure(error.as_dict())
-
     def failure(self, shown: Mapping[str, Any]) -> None:
-        """Print an error that is given as a dictionary."""
+        """Print an error and its hint to stderr, as one document in the JSON modes."""
         if not self.is_table:
             hint = {"hint": self.complete_commands(shown["hint"])} if shown.get("hint") else {}
             sys.stderr.write(json.dumps({"error": {**shown, **hint}}) + "\n")
@@ -445,4 +448,4 @@ def _to_text(cell: Cell, style: str = "") -> Text:
 def _flatten_cell(cell: Cell) -> str:
     """Convert a cell to one escaped line."""
     text = cell.plain if isinstance(cell, Text) else str(cell)
-    return escape_controls(text.replace("\n", " ")) if "\n" in text else escape_controls(text)
+    return escape_controls(text.replace("\n", " "))

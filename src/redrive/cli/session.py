@@ -22,7 +22,6 @@ lazy from redrive.cli.remote import RemoteApp
 lazy from redrive.health.why import Insight
 lazy from redrive.jobs.tasks.lazy_imports import describe_import_error, import_lazy_modules
 lazy from redrive.operations.deliveries.service import Operations
-lazy from redrive.operations.show.history import History
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.parent_tenant import require_tenant
 
@@ -192,11 +191,6 @@ class CliSession:
     def insight(self) -> Insight:
         """The explanations and statistics of the ledger."""
         return self.backend().insight
-
-    @property
-    def history(self) -> History:
-        """The timelines of events, destinations and replays."""
-        return self.backend().history
 
     @property
     def drain_s(self) -> float:

@@ -28,7 +28,7 @@ _RECORDS: Final = {
 
 
 @operation_command("ledger adopt", AdoptionMixin.adopt_ledger, flags=_FROM, ledger_wide=True)
-def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
+def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> None:
     """Give a copied ledger the configured environment, and stop its inherited work. Without --reason, only previews.
 
     Run this on a restored dump or a copied file, with the copy's own configuration. It cancels unfinished work, removes
@@ -39,11 +39,11 @@ def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int
     """
     change = session.app(handlers=True).adopt_ledger
     question = "adopt ledger {}, and permanently cancel its work and remove its destinations?"
-    return _preview_and_change(session, change, options, question, yes=yes, keeps_work=False)
+    _preview_and_change(session, change, options, question, yes=yes, keeps_work=False)
 
 
 @operation_command("ledger declare-original", AdoptionMixin.declare_original, ledger_wide=True)
-def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
+def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = False) -> None:
     """Let workers run on a restored or moved ledger, and keep its work. Without --reason, only previews.
 
     Run this after a restore, a major upgrade of PostgreSQL or a move, once nothing uses the old database. Deliveries
@@ -53,11 +53,11 @@ def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = Fa
     Example: redrive ledger declare-original --reason "restored last night's backup"
     """
     question = "declare ledger {} the original? If the old database is still in use, its work will run twice."
-    return _preview_and_change(session, session.app().declare_original, options, question, yes=yes, keeps_work=True)
+    _preview_and_change(session, session.app().declare_original, options, question, yes=yes, keeps_work=True)
 
 
 @operation_command("ledger rename-environment", AdoptionMixin.rename_environment, flags=_FROM, ledger_wide=True)
-def rename_environment(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
+def rename_environment(session: CliSession, options: dict[str, Any], yes: Yes = False) -> None:
     """Give the ledger the configured environment, and keep its work. Without --reason, only previews.
 
     Stop the workers first. Never use this on a copy, which would repeat the original's jobs and webhooks. For a copy,
@@ -67,7 +67,7 @@ def rename_environment(session: CliSession, options: dict[str, Any], yes: Yes = 
     """
     change = session.app().rename_environment
     question = "rename the environment of ledger {}? If this is a copy, its work will run twice."
-    return _preview_and_change(session, change, options, question, yes=yes, keeps_work=True)
+    _preview_and_change(session, change, options, question, yes=yes, keeps_work=True)
 
 
 def _preview_and_change(
@@ -78,22 +78,21 @@ def _preview_and_change(
     *,
     yes: bool,
     keeps_work: bool,
-) -> int:
+) -> None:
     output, reason = session.out, options.pop("reason", None)
     change = partial(change, **options, progress=output.note, actor=session.actor)
     preview = change()
     if preview.state == "unchanged":
         _print_change(output, preview, keeps_work=keeps_work)
-        return 0
+        return
     if reason is None or (output.is_table and not yes):
         _print_change(output, preview, keeps_work=keeps_work)
     if reason is None:
         output.note("preview only; pass --reason to make this change")
-        return 0
+        return
     describe_change(preview=preview.as_dict())
     output.confirm(question.format(preview.ledger), yes=yes)
     _print_change(output, change(reason=reason), keeps_work=keeps_work)
-    return 0
 
 
 def _print_change(output: Output, change: EnvironmentChange, *, keeps_work: bool) -> None:

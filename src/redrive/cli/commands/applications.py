@@ -13,7 +13,7 @@ Name = Annotated[str, typer.Argument(help="Name of the application, or default",
 
 
 @command("ledger forget-application", settings=("actor",), changes=True)
-def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
+def forget(session: CliSession, name: Name, reason: Reason) -> None:
     """Forget a renamed or retired application, after its workers have stopped.
 
     Its retention periods and event catalog stop applying, so workers may then delete its history. Its schedules keep
@@ -24,13 +24,9 @@ def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
     ledger = session.app().ledger
     session.refuse_other_tenants("forget-application", lambda: ledger.read_sync(scope_names.list_tenants))
     released = forget_application(ledger, name, actor=session.actor, reason=reason)
-    if not session.out.is_table:
-        session.out.document({"application": name, "schedules": released})
-        return 0
-    session.out.line(f"forgot application {name}")
+    session.out.result(f"forgot application {name}", {"application": name, "schedules": released})
     if released:
         session.out.note(
             f"no application owns these schedules now: {', '.join(released)}; define each in another application, "
             "or run: redrive schedule remove NAME --reason retired"
         )
-    return 0

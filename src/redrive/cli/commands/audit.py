@@ -2,6 +2,7 @@
 
 import json
 import re
+from functools import partial
 from typing import Annotated, Any, Final
 
 import typer
@@ -48,7 +49,7 @@ def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
 @command("ledger audit list", options=FILTERS, ledger_wide=True)
 def list_(
     session: CliSession, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
-) -> int | None:
+) -> None:
     """List audit log entries, newest first.
 
     Example: redrive ledger audit list --action gate.paused --since 7d
@@ -57,18 +58,7 @@ def list_(
     result_pages = iter_pages(
         lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every
     )
-    if session.out.is_table:
-        print_pages(session, result_pages, lambda items: _print_table(session, items), lambda: "no entry matches")
-        return 0
-    pagination: dict[str, Any] = {"next": None}
-
-    def iter_records() -> Any:
-        for page in result_pages:
-            yield from (item.as_dict() for item in page.items)
-            pagination["next"] = page.next
-
-    session.out.records(iter_records(), pagination)
-    return 0
+    print_pages(session, result_pages, partial(_print_table, session), AuditChange.as_dict, lambda: "no entry matches")
 
 
 def _print_table(session: CliSession, items: list[AuditChange]) -> None:
@@ -87,7 +77,7 @@ def _print_table(session: CliSession, items: list[AuditChange]) -> None:
 
 
 @command("ledger audit export", options=FILTERS)
-def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> int | None:
+def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> None:
     """Write audit log entries to stdout as JSON Lines or CSV, oldest first.
 
     In CSV, a cell that a spreadsheet would treat as a formula is prefixed with an apostrophe.
@@ -106,11 +96,10 @@ def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> in
             output.raw(json.dumps(entry.as_dict()))
     else:
         output.records(entry.as_dict() for entry in entries)
-    return 0
 
 
 @command("ledger audit verify")
-def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
+def verify(session: CliSession, checkpoint: Kept = None) -> int:
     """Check the audit log's hash chain for tampering.
 
     Reports the first entry that was edited, deleted, moved or inserted, and exits with 1 if there is one. Detecting a
@@ -165,7 +154,7 @@ def _read_checkpoints(source: str) -> str:
 
 
 @command("ledger audit checkpoint")
-def checkpoint(session: CliSession) -> int | None:
+def checkpoint(session: CliSession) -> None:
     """Print a one-line checkpoint of the audit log for later verification.
 
     Store it where users with write access to the ledger cannot change it.
@@ -177,4 +166,3 @@ def checkpoint(session: CliSession) -> int | None:
         session.out.raw(str(new_checkpoint))
     else:
         session.out.document({"checkpoint": str(new_checkpoint), "entry": new_checkpoint.entry})
-    return 0

@@ -13,7 +13,7 @@ File = Annotated[Path, typer.Argument(help="Path of the backup, which must not e
 
 
 @command("ledger backup", changes=True)
-def backup(session: CliSession, file: File) -> int | None:
+def backup(session: CliSession, file: File) -> None:
     """Back up a SQLite ledger, even while workers run.
 
     Unlike cp, this includes changes that are still in the write-ahead log. For PostgreSQL, use pg_dump.
@@ -25,8 +25,7 @@ def backup(session: CliSession, file: File) -> int | None:
     """
     app = session.app()
     opening.backup(app.url, app.environment, file)
-    if session.out.is_table:
-        session.out.line(f"copied the ledger to {file}")
-    else:
-        session.out.document({"ledger": opening.redact_url(app.url), "file": str(file), "bytes": file.stat().st_size})
-    return 0
+    session.out.result(
+        (f"copied the ledger to {file}"),
+        {"ledger": opening.redact_url(app.url), "file": str(file), "bytes": file.stat().st_size},
+    )

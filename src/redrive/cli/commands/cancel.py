@@ -14,7 +14,7 @@ from redrive.cli.bulk import (
     read_ids,
     selection_options,
 )
-from redrive.cli.command import Reason, Yes, check_reason, command
+from redrive.cli.command import Reason, Yes, command
 from redrive.cli.commands.delivery import subject_text
 from redrive.cli.commands.replay_output import print_replay_change
 from redrive.cli.operation_options import operation_options
@@ -41,7 +41,7 @@ def cancel(
     reason: Reason,
     deliveries: Subjects = None,
     yes: Yes = False,
-) -> int | None:
+) -> None:
     """Cancel deliveries, dead letters or a replay permanently.
 
     IDs, --key and --event-id select work in any state, including its dead letters and corrections. Other filters select
@@ -53,7 +53,6 @@ def cancel(
 
     Example: redrive cancel --destination staging --reason 'test data'
     """
-    check_reason(reason)
     backend, output, ids = session.backend(), session.out, read_ids(deliveries)
     single_id = deliveries[0] if deliveries and len(deliveries) == 1 and not is_id_file(deliveries[0]) else None
     selection, keywords = single_id or ids or OMITTED, selection_options(session, options)
@@ -73,7 +72,6 @@ def cancel(
         _cancel_one(session, single_id, apply, yes=yes)
     else:
         confirm_and_apply(session, preview.summary, lambda _: apply().summary or preview.summary, reason, yes=yes)
-    return 0
 
 
 def _cancel_one(session: CliSession, delivery_id: str, apply: Callable[[], CancelReport], *, yes: bool) -> None:
@@ -83,12 +81,8 @@ def _cancel_one(session: CliSession, delivery_id: str, apply: Callable[[], Cance
         yes=yes,
     )
     is_cancelled = not apply().running
-    if not output.is_table:
-        output.document({"delivery": view.id, "cancelled": is_cancelled, "requested": True})
-    elif is_cancelled:
-        output.line(f"{view.id} is cancelled")
-    else:
-        output.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
+    state = "cancelled" if is_cancelled else "being attempted and will be cancelled unless that attempt succeeds"
+    output.result(f"{view.id} is {state}", {"delivery": view.id, "cancelled": is_cancelled, "requested": True})
 
 
 def _discard(

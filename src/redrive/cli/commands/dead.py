@@ -9,15 +9,7 @@ from rich.text import Text
 from redrive.cli.bulk import Ids, read_ids
 from redrive.cli.command import IF_SET, command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
-from redrive.cli.filters import (
-    After,
-    All,
-    Limit,
-    empty_result_message,
-    iter_json_items,
-    iter_pages,
-    print_pages,
-)
+from redrive.cli.filters import After, All, Limit, empty_result_message, iter_pages, print_pages, with_destination_name
 from redrive.cli.help_text import FILTER_PANEL
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import escape_controls, format_ago, format_utc, plural
@@ -61,7 +53,7 @@ def list_(
     limit: Limit = 50,
     every: All = False,
     arguments: Arguments = False,
-) -> int | None:
+) -> None:
     """List open dead letters, newest first.
 
     Example: redrive dead list --destination orders --since 3h
@@ -73,17 +65,13 @@ def list_(
     result_pages = iter_pages(
         lambda cursor, count: operations.dead_letters(filters, after=cursor, limit=count), after, limit, every
     )
-    if not session.out.is_table:
-        pagination: dict[str, Any] = {"next": None}
-        session.out.records(iter_json_items(result_pages, names, pagination), pagination)
-        return 0
     print_pages(
         session,
         result_pages,
         lambda items: _print_table(session, items, names, arguments),
+        lambda item: with_destination_name(item.as_dict(), names),
         lambda: empty_result_message(session, "dead letter", filters),
     )
-    return 0
 
 
 def _print_table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str], arguments: bool) -> None:
@@ -155,7 +143,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
 
 
 @command("dead count", options=FILTERS)
-def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
+def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> None:
     """Count open dead letters by destination, cause and category, the most frequent first.
 
     Example: redrive dead count --since 1d
@@ -166,12 +154,12 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
     names = operations.destination_names()
     total = sum(item.count for item in counts)
     if not session.out.is_table:
-        items = [{**item.as_dict(), "destination_name": names.get(item.destination)} for item in counts]
+        items = [with_destination_name(item.as_dict(), names) for item in counts]
         session.out.records(items, {"total": total})
-        return 0
+        return
     if not counts:
         session.out.note(empty_result_message(session, "dead letter", filters))
-        return 0
+        return
     now, labels = session.now(), operations.naming.labels()
     rows = [
         (
@@ -187,11 +175,10 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
     session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
     if any(item.category == Category.HANDLER_ERROR for item in counts):
         session.out.note("group them by exception with: redrive dead errors")
-    return 0
 
 
 @command("dead errors", options=FILTERS)
-def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
+def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> None:
     """Group open dead letters by cause, the most frequent first. A cause includes every line of a function.
 
     Example: redrive dead errors --handler invoice --since 3h
@@ -210,7 +197,6 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
         hints = (missing_message_hint(item.handler, item.error, item.message) for item in error_groups)
         for hint in dict.fromkeys(filter(None, hints)):
             output.note(hint)
-    return 0
 
 
 def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> None:

@@ -23,7 +23,7 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters,
 @command("dead export", settings=("actor",), options=FILTERS)
 def export(
     session: CliSession, options: dict[str, Any], file: File, deliveries: Ids = None, dry_run: DryRun = False
-) -> int | None:
+) -> None:
     """Write dead letters and their payloads to a JSON Lines file, newest first.
 
     The dead letters stay unchanged, and the export is recorded in the audit log. The file appears only once it is
@@ -37,11 +37,10 @@ def export(
         count = sum(group.count for group in session.operations.dead_letter_counts(filters))
     else:
         count = _write_lines(path, session.backend().dead_letters.export(filters, actor=session.actor))
-    if session.out.is_table:
-        session.out.line(f"{'would export' if dry_run else 'exported'} {plural(count, 'dead letter')} to {file}")
-    else:
-        session.out.document({"count": count, "file": file, "dry_run": dry_run})
-    return 0
+    session.out.result(
+        (f"{'would export' if dry_run else 'exported'} {plural(count, 'dead letter')} to {file}"),
+        {"count": count, "file": file, "dry_run": dry_run},
+    )
 
 
 def _check_new_file(path: Path) -> None:

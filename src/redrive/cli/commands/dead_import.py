@@ -33,7 +33,7 @@ _NOTES: Final = {
 
 
 @command("dead import", settings=("actor",))
-def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: ImportLimit = None) -> int | None:
+def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: ImportLimit = None) -> None:
     """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
 
     Each message is deleted from the dead-letter queue once the ledger has stored it. BullMQ jobs stay in the failed
@@ -67,7 +67,6 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
         _print_report(session, source, counts)
         if counts["imported"] == limit:
             session.out.note(f"stopped at --limit {limit}; a replay of {name} imports any remaining dead letters too")
-    return 0
 
 
 def _print_report(session: CliSession, source: DeadLetterSource, counts: Mapping[str, int]) -> None:
@@ -91,7 +90,7 @@ def _print_report(session: CliSession, source: DeadLetterSource, counts: Mapping
 
 
 @command("dead peek", settings=("actor",))
-def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> int | None:
+def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRun = False) -> None:
     """Show the first dead letters of an SQS, RabbitMQ or BullMQ queue, and leave them in the broker.
 
     Refuses a queue in which reading could lose a message, such as a RabbitMQ quorum queue. JSON output includes the
@@ -113,7 +112,6 @@ def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRu
         output.note(
             f"{len(items):,} of {plural(max(depth, len(items)), 'dead letter')} shown; all are still in the broker"
         )
-    return 0
 
 
 def _peek_row(item: Mapping[str, Any]) -> list[str]:

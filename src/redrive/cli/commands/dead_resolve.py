@@ -4,21 +4,21 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.bulk import Ids, describe_dead_letters, read_ids
+from redrive.cli.bulk import Ids, describe_dead_letters
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
-from redrive.cli.commands import dead
+from redrive.cli.commands.replay_options import read_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
-from redrive.domain.filters import FILTER_NAMES, FilterOptions
+from redrive.domain.filters import FilterOptions
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.sensitive import original_type
-from redrive.errors import ConfigError, InvalidInput, NotFound
+from redrive.errors import ConfigError, NotFound
 from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
 from redrive.operations.correct.entry import CorrectMixin
@@ -46,13 +46,7 @@ def _preview_selection(
     example: str = "cancel --dead",
 ) -> tuple[Selection, DiscardPreview]:
     """Select dead letters, and list them by destination and error."""
-    filters = {name: value for name, value in options.items() if name in FILTER_NAMES}
-    if bool(deliveries) is bool(filters):
-        raise InvalidInput(
-            f"select the dead letters to {verb} with either delivery IDs or filters, but not both",
-            hint=f"for example: redrive {example} dlv_... --reason 'test data'",
-        )
-    selected = Selection.from_options(dead.dead_filter(session, filters), read_ids(deliveries) or (), {})
+    selected = read_selection(session, options, deliveries, verb, f"{example} dlv_... --reason 'test data'")
     preview = session.backend().dead_letters.preview(selected, actor=session.actor)
     describe_dead_letters(session, selected.filter, preview.tenants, preview.event_types)
     return selected, preview
@@ -77,7 +71,7 @@ def acknowledge(
     deliveries: Ids = None,
     yes: Yes = False,
     dry_run: DryRun = False,
-) -> int | None:
+) -> None:
     """Mark dead letters as known, so that their alert resolves.
 
     They stay open, and can still be recovered. Later dead letters raise a new alert, unless you pass --expected.
@@ -115,11 +109,10 @@ def acknowledge(
         session.out.line(f"acknowledged {count_text}, {acknowledged:,} for the first time")
         if expected:
             list_expected(session)
-    return 0
 
 
 @command("dead expected", settings=("actor", "tenant"))
-def list_expected(session: CliSession) -> int | None:
+def list_expected(session: CliSession) -> None:
     """List the causes that are marked as expected.
 
     Their dead letters appear in the daily digest, and raise no alert unless they surge. To mark a cause, run
@@ -139,11 +132,10 @@ def list_expected(session: CliSession) -> int | None:
         ]
         output.table(("ID", "EXPECTED CAUSE", "TENANT", "OPEN", "MARKED BY", "REASON"), rows)
         output.note(f"to be alerted again, run: redrive dead unmark {marks[0].id} --reason ...")
-    return 0
 
 
 @command("dead unmark", settings=("actor", "tenant"))
-def unmark(session: CliSession, cause: CauseId, reason: Reason = None, dry_run: DryRun = False) -> int | None:
+def unmark(session: CliSession, cause: CauseId, reason: Reason = None, dry_run: DryRun = False) -> int:
     """Stop expecting a cause, so that its next dead letter raises an alert.
 
     Its earlier dead letters stay acknowledged.
@@ -154,10 +146,7 @@ def unmark(session: CliSession, cause: CauseId, reason: Reason = None, dry_run: 
 
     def remove() -> int:
         mark = session.backend().dead_letters.unmark(cause, reason=reason, actor=session.actor)
-        if session.out.is_table:
-            session.out.line(f"no longer expected: {_describe_cause(mark)}")
-        else:
-            session.out.document(mark.as_dict())
+        session.out.result((f"no longer expected: {_describe_cause(mark)}"), mark.as_dict())
         return 0
 
     return run_dry(session.out, remove) if dry_run else remove()
@@ -175,7 +164,7 @@ def approve_discard(
     deliveries: Ids = None,
     yes: Yes = False,
     dry_run: DryRun = False,
-) -> int | None:
+) -> None:
     """Approve another user's discard of exactly these dead letters.
 
     A discard needs approval if it exceeds the approve_discard_over recovery rule.
@@ -195,21 +184,11 @@ def approve_discard(
     else:
         session.out.confirm(f"approve discarding {count_text}?", yes=yes)
         preview = approve()
-    if not session.out.is_table:
-        session.out.document(
-            {
-                "count": preview.count,
-                "digest": preview.digest,
-                "approver": preview.approver,
-                "dry_run": dry_run,
-                "event_types": dict(preview.event_types),
-            }
-        )
-    elif dry_run:
-        session.out.line(f"would approve discarding {count_text}")
-    else:
-        session.out.line(f"approved: another user can now discard {count_text}")
-    return 0
+    text = (
+        f"would approve discarding {count_text}" if dry_run else f"approved: another user can now discard {count_text}"
+    )
+    document = {"count": preview.count, "digest": preview.digest, "approver": preview.approver, "dry_run": dry_run}
+    session.out.result(text, {**document, "event_types": dict(preview.event_types)})
 
 
 @command(
@@ -225,7 +204,7 @@ def correct(
     reason: Reason = None,
     dry_run: DryRun = False,
     yes: UnusedYes = False,
-) -> int | None:
+) -> None:
     """Resubmit a dead letter with a corrected payload.
 
     Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
@@ -259,13 +238,12 @@ def correct(
         if dead_delivery.event_type is None:
             check_change(submit)
         _preview_correction(session, dead_delivery, allow_in_doubt=options.get("allow_in_doubt", False))
-        return 0
+        return
     new_delivery_id = submit()
-    if session.out.is_table:
-        session.out.line(f"corrected: the new delivery is {new_delivery_id}")
-    else:
-        session.out.document({"delivery": new_delivery_id, "corrects": delivery, "dry_run": False})
-    return 0
+    session.out.result(
+        (f"corrected: the new delivery is {new_delivery_id}"),
+        {"delivery": new_delivery_id, "corrects": delivery, "dry_run": False},
+    )
 
 
 def _warn_about_checkpoint(session: CliSession, view: DeliveryView) -> None:
@@ -278,7 +256,7 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, allow_in_dou
     """Check that a delivery is an open dead letter that has not taken effect, and describe its correction."""
     session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
     refuse_duplicate_effect(view, allow_in_doubt=allow_in_doubt)
-    if session.out.is_table:
-        session.out.line(f"would close {view.id} and create a delivery with the corrected payload")
-    else:
-        session.out.document({"delivery": None, "corrects": view.id, "dry_run": True})
+    session.out.result(
+        (f"would close {view.id} and create a delivery with the corrected payload"),
+        {"delivery": None, "corrects": view.id, "dry_run": True},
+    )

@@ -3,8 +3,9 @@
 import base64
 import json
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
+from functools import partial
 from typing import Annotated, Any, cast
 
 import typer
@@ -12,16 +13,7 @@ from rich.text import Text
 
 from redrive.cli.command import command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, order_fields
-from redrive.cli.filters import (
-    After,
-    All,
-    Limit,
-    empty_result_message,
-    iter_json_items,
-    iter_pages,
-    print_pages,
-    with_destination_name,
-)
+from redrive.cli.filters import After, All, Limit, empty_result_message, iter_pages, print_pages, with_destination_name
 from redrive.cli.limit_scopes import load_pauses
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import OutputMode, escape_controls, format_ago, format_time, format_utc, verbatim
@@ -30,7 +22,7 @@ from redrive.cli.timeline_output import print_timeline
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
 from redrive.domain.filters import DeliveryFilterOptions
-from redrive.errors import InvalidInput, ResultUnavailable
+from redrive.errors import ResultUnavailable
 from redrive.health.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView, PauseView
@@ -56,7 +48,7 @@ def list_(
             metavar="TEXT",
         ),
     ] = None,
-) -> int | None:
+) -> None:
     """List deliveries, newest first. Use --all -o jsonl to stream all of them.
 
     Example: redrive delivery list --state waiting --destination orders
@@ -65,7 +57,7 @@ def list_(
     operations = session.operations
     filters = to_delivery_filter(cast("ManagementApis", session.backend()), options, session.actor)
     names, active_pauses = operations.destination_names(), load_pauses(session)
-    pagination: dict[str, Any] = {"next": None}
+    pagination: dict[str, Any] = {}
     partial_ids: list[str] = []
 
     def read_page(cursor: str | None, count: int) -> object:
@@ -80,19 +72,13 @@ def list_(
     def describe_empty() -> str:
         return "no matches so far" if pagination["next"] else empty_result_message(session, "delivery", filters)
 
-    result_pages = iter_pages(read_page, after, limit, every=every)
-    if session.out.is_table:
-        print_pages(
-            session,
-            result_pages,
-            lambda items: _print_table(session, items, names, active_pauses, arguments),
-            describe_empty,
-        )
-    else:
-        session.out.records(_with_paused(iter_json_items(result_pages, names, pagination), active_pauses), pagination)
+    def to_json(view: DeliveryView) -> dict[str, Any]:
+        return {**with_destination_name(view.as_dict(), names), "paused": bool(_pauses_of(view, active_pauses))}
+
+    print_table = partial(_print_table, session, names=names, active_pauses=active_pauses, arguments=arguments)
+    print_pages(session, iter_pages(read_page, after, limit, every), print_table, to_json, describe_empty, pagination)
     if search is not None:
         _report_coverage(session, pagination)
-    return 0
 
 
 def _report_coverage(session: CliSession, pagination: Mapping[str, Any]) -> None:
@@ -110,13 +96,6 @@ def _report_coverage(session: CliSession, pagination: Mapping[str, Any]) -> None
         session.out.print_stderr("only keys were searched; searching payloads requires the operator role")
 
 
-def _with_paused(items: Iterable[dict[str, Any]], active_pauses: ActivePauses) -> Iterator[dict[str, Any]]:
-    """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
-    for item in items:
-        pauses = active_pauses.for_delivery(item["handler"], item["destination"], item["tenant"])
-        yield {**item, "paused": item["disposition"] == "waiting" and bool(pauses)}
-
-
 def _print_table(
     session: CliSession,
     items: list[DeliveryView],
@@ -129,7 +108,7 @@ def _print_table(
     if output.out.is_terminal:
         rows = []
         for view in items:
-            label = _state_label(view, paused=_is_paused(view, active_pauses))
+            label = _state_label(view, paused=bool(_pauses_of(view, active_pauses)))
             state = output.format_state(label).append(f"\n{escape_controls(_last_outcome_text(view))}", style="dim")
             delivery_cell = details.terminal_cell(
                 view.id, view.event_type or view.handler, names.get(view.destination, view.destination)
@@ -148,7 +127,7 @@ def _print_table(
         [
             (
                 view.id,
-                _state_label(view, paused=_is_paused(view, active_pauses)),
+                _state_label(view, paused=bool(_pauses_of(view, active_pauses))),
                 f"{view.attempt}/{view.max_attempts}",
                 view.last_category or "-",
                 subject_text(view),
@@ -181,10 +160,6 @@ def _state_label(view: DeliveryView, *, paused: bool) -> str:
     return "held" if view.hold else "paused" if paused else view.disposition
 
 
-def _is_paused(view: DeliveryView, active_pauses: ActivePauses) -> bool:
-    return bool(active_pauses.for_delivery(view.handler, view.destination, view.tenant))
-
-
 def subject_text(view: DeliveryView) -> str:
     if view.event_type is not None:
         return f"{view.event_type} {view.event_key}"
@@ -208,49 +183,35 @@ def _labeled_time(view: DeliveryView) -> tuple[str, int]:
     return "accepted", view.first_queued_at
 
 
-def show(session: CliSession, delivery: str, payload: bool = False, result: bool = False) -> int | None:
-    """Show a delivery's current state."""
-    if payload and result:
-        raise InvalidInput("--payload and --result cannot be used together", param="result")
-    if result:
-        _print_result(session, delivery)
-        return 0
-    if payload:
-        _print_payload(session, delivery)
-        return 0
-    view = session.operations.show(delivery)
-    explanation = str(session.backend().insight.explain(delivery))
-    if not session.out.is_table:
-        pause_records = [pause.as_dict() for pause in _pauses_of(session, view)]
-        document = {
-            **with_destination_name(view.as_dict(), session.operations.destination_names()),
-            "paused": bool(pause_records),
-            "pauses": pause_records,
-        }
-        session.out.document({**document, "explanation": explanation})
-        return 0
-    session.out.line(explanation)
-    print_details(session, view)
-    session.out.note(f"full history: redrive show {view.id}")
-    return 0
+def show(session: CliSession, delivery: str) -> None:
+    """Show a delivery's history and fields or, in the JSON modes, its current state."""
+    view, names = session.operations.show(delivery), session.operations.destination_names()
+    pauses = _pauses_of(view, load_pauses(session))
+    if session.out.is_table:
+        timeline(session, delivery)
+        session.out.line("")
+        _print_details(session, view, names, is_paused=bool(pauses))
+        return
+    document = with_destination_name(view.as_dict(), names)
+    document |= {"paused": bool(pauses), "pauses": [pause.as_dict() for pause in pauses]}
+    session.out.document({**document, "explanation": str(session.insight.explain(delivery))})
 
 
-def _pauses_of(session: CliSession, view: DeliveryView) -> Sequence[PauseView]:
-    if view.disposition != "waiting":
-        return ()
-    return load_pauses(session).for_delivery(view.handler, view.destination, view.tenant)
+def _pauses_of(view: DeliveryView, active_pauses: ActivePauses) -> Sequence[PauseView]:
+    """Return the pauses that keep a waiting delivery from starting."""
+    is_waiting = view.disposition == "waiting"
+    return active_pauses.for_delivery(view.handler, view.destination, view.tenant) if is_waiting else ()
 
 
-def print_details(session: CliSession, view: DeliveryView) -> None:
+def _print_details(session: CliSession, view: DeliveryView, names: Mapping[str, str], *, is_paused: bool) -> None:
     """Print a delivery's fields."""
     operations, now = session.operations, session.now()
-    names, pauses = operations.destination_names(), _pauses_of(session, view)
     pairs: list[tuple[str, Any]] = [
         ("delivery", view.id),
-        ("state", session.out.format_state(_state_label(view, paused=bool(pauses)))),
+        ("state", session.out.format_state(_state_label(view, paused=is_paused))),
         ("handler", view.handler),
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
-        ("destination", names.get(view.destination, view.destination) or "-"),
+        ("destination", _destination_text(view, names)),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
         *([("payload version", str(view.event_version))] if view.event_version else []),
         *order_fields(view),
@@ -270,7 +231,8 @@ def print_details(session: CliSession, view: DeliveryView) -> None:
     session.out.print_fields(pairs)
 
 
-def _print_result(session: CliSession, delivery: str) -> None:
+def print_result(session: CliSession, delivery: str) -> None:
+    """Print a job's return value."""
     job_result = session.operations.result(delivery, actor=session.actor)
     if not session.out.is_table:
         session.out.document(asdict(job_result))
@@ -280,7 +242,8 @@ def _print_result(session: CliSession, delivery: str) -> None:
         session.out.raw(json.dumps(job_result.value))
 
 
-def _print_payload(session: CliSession, delivery: str) -> None:
+def print_payload(session: CliSession, delivery: str) -> None:
+    """Print a delivery's payload, unchanged unless stdout is a terminal."""
     content_type, body = session.operations.payload(delivery, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"content_type": content_type, "payload_base64": base64.b64encode(body).decode()})
@@ -292,7 +255,7 @@ def _print_payload(session: CliSession, delivery: str) -> None:
     sys.stdout.buffer.write(body)
 
 
-def timeline(session: CliSession, delivery: str) -> int | None:
+def timeline(session: CliSession, delivery: str) -> None:
     """Show a delivery's state, next step and full history."""
     operations, output = session.operations, session.out
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
@@ -304,7 +267,7 @@ def timeline(session: CliSession, delivery: str) -> int | None:
         else:
             document = {"delivery": with_destination_name(view.as_dict(), names), "explanation": explanation}
             output.document({**document, "entries": entries})
-        return 0
+        return
     output.line(explanation, style="bold")
     labels = "".join(f"  {label} {name}" for label, name in [("tenant", view.tenant), *order_fields(view)])
     output.line(verbatim(f"{view.id}  {_subject_and_destination(view, names)}{labels}", "dim"))
@@ -313,4 +276,3 @@ def timeline(session: CliSession, delivery: str) -> int | None:
     error, message, category = map(last_attempt.get, ("error", "message", "category"))
     if hint := missing_message_hint(view.handler, error, message, category):
         output.note(hint)
-    return 0

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import OptionalReason, Reason, ReasonOrPreview, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, Reason, ReasonOrPreview, Yes, command
 from redrive.cli.destination_setup import (
     check_address,
     load_proxy,
@@ -54,7 +54,7 @@ def add(
     name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
     url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
     reason: OptionalReason = None,
-) -> int | None:
+) -> None:
     """Register a webhook destination.
 
     Pass secrets as references (env:NAME or file:/path). A literal secret is rejected and never printed.
@@ -72,7 +72,7 @@ def add(
         destination = app.destinations.add(
             name, settings, tenant=session.tenant, actor=session.actor, reason=reason, internal=internal
         )
-    _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
+    session.out.result(f"added {destination.name} ({destination.destination_id})", destination.as_dict())
     if internal:
         _warn_of_job_types(session, (), destination.settings.event_types)
     warn_of_token(session, url)
@@ -81,7 +81,6 @@ def add(
     if not settings.secrets:
         session.out.note("its requests are not signed: add --secret env:NAME or --generate-secret FILE to sign them")
     session.out.note(f"try it: redrive destination test {_command_arguments(destination)}")
-    return 0
 
 
 @command("destination change", settings=_SETTINGS, options=OPTIONS, changes=True)
@@ -93,7 +92,7 @@ def change(
         list[str] | None, typer.Option("--clear", help="Setting to reset to its default, such as headers; repeatable")
     ] = None,
     reason: OptionalReason = None,
-) -> int | None:
+) -> None:
     """Change a destination's settings.
 
     Omitted options keep their current values, and a repeatable option replaces the whole list. Existing deliveries keep
@@ -115,7 +114,7 @@ def change(
         updated = session.backend().destinations.update(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
-    _print_destination(session, updated, f"changed {updated.name}")
+    session.out.result(f"changed {updated.name}", updated.as_dict())
     subscribed = updated.settings.event_types
     if current.is_internal:
         _warn_of_job_types(session, current.settings.event_types, subscribed)
@@ -128,11 +127,10 @@ def change(
     if updated.settings._tls() != current.settings._tls():
         warn_of_files(session, updated.settings)
     _print_secret_note(session, options)
-    return 0
 
 
 @command("destination list", settings=("tenant",), options=operation_options(Destinations.list, without=("tenant",)))
-def list_(session: CliSession, options: dict[str, Any]) -> int | None:
+def list_(session: CliSession, options: dict[str, Any]) -> None:
     """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants.
 
     Example: redrive destination list --tenant acme
@@ -150,29 +148,25 @@ def list_(session: CliSession, options: dict[str, Any]) -> int | None:
             {**destination.as_dict(), "paused": destination.destination_id in paused_ids}
             for destination in destinations
         )
-        return 0
+        return
     if not destinations:
         session.out.note("no destinations; add one with: redrive destination add NAME URL")
         if not all_tenants:
             session.out.note(
                 f"this list is for the tenant {tenant}; for internal ones and every tenant's, add --all-tenants"
             )
-        return 0
+        return
     headers = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if all_tenants else [])
     rows: list[list[Cell]] = []
     for destination in destinations:
         policy = destination.settings.policy
+        state = "paused" if destination.destination_id in paused_ids else "enabled"
         row: list[Cell] = [
             destination.name
             + " (customer-managed)" * destination.is_endpoint
             + " (internal)" * destination.is_internal,
             session.out.format_state(
-                "disabled"
-                if not destination.enabled
-                else "paused"
-                if destination.destination_id in paused_ids
-                else "enabled",
-                "removed" if destination.removed else None,
+                state if destination.enabled else "disabled", "removed" if destination.removed else None
             ),
             parse_url(destination.settings.url).origin,
             _describe_events(destination, "*"),
@@ -181,7 +175,6 @@ def list_(session: CliSession, options: dict[str, Any]) -> int | None:
         ]
         rows.append([*row, destination.tenant or "-"] if all_tenants else row)
     session.out.table(headers, rows)
-    return 0
 
 
 def _warn_of_job_types(session: CliSession, previous: Sequence[str], subscribed: Sequence[str]) -> None:
@@ -211,14 +204,14 @@ def _describe_events(destination: Destination, everything: str) -> str:
     return ", ".join(destination.settings.event_types) or ("addressed only" if destination.is_internal else everything)
 
 
-def show(session: CliSession, name: str) -> int | None:
+def show(session: CliSession, name: str) -> None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
     destination = session.backend().destinations.get(name)
     if not session.out.is_table:
         pauses = [pause.as_dict() for pause in _active_pauses(session, destination)]
         blocks = _describe_blocks(session, destination)
         session.out.document({**destination.as_dict(), "paused": bool(pauses), "pauses": pauses, "closed": blocks})
-        return 0
+        return
     settings, policy = destination.settings, destination.settings.policy
     state = session.out.format_state("enabled" if destination.enabled else "disabled")
     if destination.disabled_at is not None and not destination.enabled:
@@ -272,7 +265,6 @@ def show(session: CliSession, name: str) -> int | None:
         "duplicate status": None if settings.duplicate_status is None else str(settings.duplicate_status),
     }
     session.out.print_fields([*facts, *((key, value) for key, value in extra.items() if value)])
-    return 0
 
 
 def _describe_blocks(session: CliSession, destination: Destination) -> list[str]:
@@ -289,7 +281,7 @@ def _active_pauses(session: CliSession, destination: Destination) -> list[PauseV
 
 
 @command("destination test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)
-def probe(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
+def probe(session: CliSession, name: Name, reason: OptionalReason = None) -> int:
     """Send a test event of type redrive.test to a destination.
 
     Exits with 1 if the event is not delivered. The test creates no delivery, is not retried and never disables the
@@ -335,7 +327,7 @@ def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
 
 
 @command("destination enable", settings=("tenant", "actor"), changes=True)
-def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> int | None:
+def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> None:
     """Enable a destination and release its held deliveries.
 
     Example: redrive destination enable orders --reason 'receiver fixed'
@@ -353,19 +345,18 @@ def enable(session: CliSession, name: Name, reason: OptionalReason = None) -> in
         pausing = Pausing(session.app().ledger)
         waiting = pausing.sample(Gate(GateKind.DESTINATION, destination.destination_id))
         print_outlook(session, pausing.outlook(waiting, actor=session.actor))
-    return 0
 
 
 def print_enabled(session: CliSession, destination: Destination, count: int) -> None:
     """Report that a destination was enabled, which released ``count`` deliveries."""
-    if session.out.is_table:
-        session.out.line(f"{destination.name} is enabled; {plural(count, 'delivery')} released")
-    else:
-        session.out.document({"destination_id": destination.destination_id, "enabled": True, "released": count})
+    session.out.result(
+        (f"{destination.name} is enabled; {plural(count, 'delivery')} released"),
+        {"destination_id": destination.destination_id, "enabled": True, "released": count},
+    )
 
 
 @command("destination disable", settings=("tenant", "actor"), changes=True)
-def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> int | None:
+def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> None:
     """Disable a destination and hold its pending deliveries.
 
     Held deliveries use no attempts, and expire only if the destination is a customer's endpoint.
@@ -374,19 +365,16 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
     """
     destinations = session.backend().destinations
     destination = destinations.get(name)
-    check_reason(reason)
     session.out.confirm(f"disable {destination.name} and hold its pending deliveries?", yes=yes)
     with session.out.progress("holding") as progress:
         count = destinations.disable(
             destination.destination_id, reason=reason, tenant=destination.tenant, actor=session.actor, progress=progress
         )
-    if session.out.is_table:
-        session.out.line(f"{destination.name} is disabled; {plural(count, 'delivery')} held")
-        undo_command = f"redrive resume --destination {_command_arguments(destination)} --reason over --yes"
-        session.out.note(f"undo with: {undo_command}")
-    else:
-        session.out.document({"destination_id": destination.destination_id, "enabled": False, "held": count})
-    return 0
+    session.out.result(
+        f"{destination.name} is disabled; {plural(count, 'delivery')} held",
+        {"destination_id": destination.destination_id, "enabled": False, "held": count},
+    )
+    session.out.note(f"undo with: redrive resume --destination {_command_arguments(destination)} --reason over --yes")
 
 
 @command("destination remove", settings=("tenant", "actor"), changes=True)
@@ -395,7 +383,7 @@ def remove(
     name: Name,
     reason: ReasonOrPreview = None,
     yes: Yes = False,
-) -> int | None:
+) -> None:
     """Remove a destination permanently and cancel its pending deliveries.
 
     The destination stops receiving events. Its history is kept, and its name can be reused. Without --reason, this is
@@ -415,7 +403,6 @@ def remove(
             f"{affected.running:,} running deliveries"
         )
     if reason is not None:
-        check_reason(reason)
         describe_change(preview=affected.as_dict())
         output.confirm(f"remove {destination.name} permanently?", yes=yes)
         affected = destinations.remove(destination.destination_id, reason=reason, actor=session.actor)
@@ -435,7 +422,6 @@ def remove(
             f"{plural(affected.dead_letters, 'dead letter')} cannot be replayed after removal; to close them: "
             f"redrive cancel --dead --destination {destination.destination_id} --reason ..."
         )
-    return 0
 
 
 @command("destination rotate-secret", settings=("tenant", "actor"), changes=True)
@@ -454,7 +440,7 @@ def rotate_secret(
         str, typer.Option("--overlap", help="How long to keep signing with the old secrets too", metavar="TIME")
     ] = "24h",
     reason: OptionalReason = None,
-) -> int | None:
+) -> None:
     """Rotate a destination's signing secret.
 
     During the overlap, requests are signed with both the old and new secrets, so that the receiver has time to switch.
@@ -476,9 +462,8 @@ def rotate_secret(
             reason=reason,
         )
     expiry = f"the old secrets expire in {duration_text(overlap_us)}"
-    _print_destination(session, updated, f"{updated.name} signs with {updated.settings.secrets[0].ref}; {expiry}")
+    session.out.result(f"{updated.name} signs with {updated.settings.secrets[0].ref}; {expiry}", updated.as_dict())
     _print_secret_note(session, {"generate_secret": generate})
-    return 0
 
 
 @command("destination release-type", settings=("actor",), ledger_wide=True, changes=True)
@@ -487,33 +472,23 @@ def release_type(
     event_type: Annotated[str, typer.Argument(help="Event type, such as report.ready", metavar="TYPE")],
     reason: Reason,
     yes: Yes = False,
-) -> int | None:
+) -> None:
     """Let customers receive an event type that has been used only for jobs.
 
     Events that name an internal destination still go only there. Requires an admin of all tenants.
 
     Example: redrive destination release-type report.ready --reason 'now a customer event'
     """
-    check_reason(reason)
     session.out.confirm(f"send future {event_type} events to every subscribed customer?", yes=yes)
     released = session.backend().destinations.release_type(event_type, reason=reason, actor=session.actor)
-    if session.out.is_table:
-        session.out.line(f"released {event_type}" + ("" if released.was_private else ", which was not private"))
-    else:
-        session.out.document(released.as_dict())
-    return 0
+    session.out.result(
+        (f"released {event_type}" + ("" if released.was_private else ", which was not private")), released.as_dict()
+    )
 
 
 def _command_arguments(destination: Destination) -> str:
     """Format the arguments that identify a destination in a suggested command."""
     return destination_arguments(destination.name, destination.tenant)
-
-
-def _print_destination(session: CliSession, destination: Destination, text: str) -> None:
-    if session.out.is_table:
-        session.out.line(text)
-    else:
-        session.out.document(destination.as_dict())
 
 
 def _describe_secrets(destination: Destination, now: int) -> str:

@@ -51,7 +51,7 @@ DayFirst = Annotated[
 @command("doctor")
 def doctor(
     session: CliSession, log: Log = None, queue: Whose = None, column: Columns = None, day_first: DayFirst = None
-) -> int | None:
+) -> int:
     """Find endless retry loops and suggest fixes.
 
     Analyses the ledger's newest 10,000 deliveries. With --from, analyses a log from BullMQ, Celery, Sidekiq or SQS, or

@@ -2,78 +2,48 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any, cast
+from typing import Annotated, Any, Final
 
 import typer
 
 from redrive.cli.command import command
+from redrive.cli.operation_options import operation_options
 from redrive.cli.options import POLICY_OPTIONS, with_options
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import (
-    complete_destination,
-    complete_handler,
-    looks_like_json,
-    read_event,
-    read_instant,
-    read_payload,
-)
+from redrive.cli.values import complete_handler, looks_like_json, read_event, read_payload
 from redrive.domain.identity import UNIQUE
 from redrive.domain.instants import read_expires
-from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.key_json import read_key
-from redrive.domain.ordering import OnDead
 from redrive.domain.payload import canonical_json, parse_json_bytes
-from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.jobs.producer.producer import Producer
 from redrive.jobs.producer.results import Job
+from redrive.jobs.producer.submit import SubmitMixin
 from redrive.process.dry_run import stop_if_dry_run
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.publish import is_json_type
 
-Scope = Annotated[
-    str | None,
-    typer.Option("--scope", help="Label for grouping deliveries within the tenant, such as a project", metavar="NAME"),
-]
-Delay = Annotated[
-    str | None, typer.Option("--delay", help="Delay before the first attempt, such as 15m (default: none)")
-]
-DueTime = Annotated[
-    str | None,
-    typer.Option("--at", help="Earliest time of the first attempt, such as 2026-08-21T02:00Z (default: now)"),
-]
-SequenceOption = Annotated[
-    str | None,
-    typer.Option(
-        "--sequence",
-        help="Run deliveries with this key one at a time, in the order accepted, per tenant and webhook receiver",
-        metavar="KEY",
-    ),
-]
-OnDeadOption = Annotated[
-    str | None,
-    typer.Option(
-        "--on-dead",
-        help="At a dead letter, block the sequence until that is replayed or discarded (default), or continue",
-        metavar="ACTION",
-    ),
-]
+_JOB_OPTIONS: Final = operation_options(
+    SubmitMixin.enqueue,
+    without=("handler", "payload", "key", "tenant", "policy", "connection", "allow_unknown", "metadata"),
+    as_text=("if_pending", "on_dead"),
+)
+_EVENT_OPTIONS: Final = operation_options(
+    SubmitMixin.publish,
+    without=("event_type", "payload", "event_id", "tenant", "occurred_at", "connection"),
+    flags={"version": "--payload-version", "channels": "--channel"},
+    as_text=("on_dead",),
+)
 _HANDLER = typer.Argument(
     help="Name of the handler that runs the job", metavar="HANDLER", autocompletion=complete_handler
 )
 
 
-def _given_priority(ctx: typer.Context, value: int) -> int:
-    """Leave the priority to the handler unless ``--priority`` was passed."""
-    source = ctx.get_parameter_source("priority")
-    return value if source is not None and source.name == "COMMANDLINE" else DEFAULT_PRIORITY
-
-
-@command("enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY_OPTIONS, changes=True)
+@command("enqueue", settings=("tenant", "max_payload", "actor"), options=_JOB_OPTIONS | POLICY_OPTIONS, changes=True)
 def enqueue(
     session: CliSession,
     options: dict[str, Any],
@@ -94,23 +64,6 @@ def enqueue(
     unique: Annotated[
         bool, typer.Option("--unique", help="Always create a new job (the default without a key)")
     ] = False,
-    scope: Scope = None,
-    destination: Annotated[
-        str,
-        typer.Option(
-            "--destination",
-            help="Service that this job calls, used for rate limits and the circuit breaker",
-            metavar="NAME",
-        ),
-    ] = "",
-    delay: Delay = None,
-    at: DueTime = None,
-    priority: Annotated[
-        int,
-        typer.Option(
-            "--priority", help="Priority in the job's handler or pool, from 0 (highest) to 3", callback=_given_priority
-        ),
-    ] = 2,
     allow_unknown: Annotated[
         bool,
         typer.Option(
@@ -121,61 +74,11 @@ def enqueue(
     default_policy: Annotated[
         bool, typer.Option("--default-policy", help="Use the default retry policy for jobs instead of the handler's")
     ] = False,
-    if_pending: Annotated[
-        str | None,
-        typer.Option(
-            "--if-pending",
-            help="Deduplicate only against a waiting job with this key, and keep, replace or reschedule that job",
-            metavar="ACTION",
-        ),
-    ] = None,
-    debounce: Annotated[
-        str | None, typer.Option("--debounce", help="Run once this key has not been enqueued for this long, such as 5s")
-    ] = None,
-    max_wait: Annotated[
-        str | None,
-        typer.Option("--max-wait", help="Longest time that --debounce postpones a job (default: ten times --debounce)"),
-    ] = None,
-    lock: Annotated[
-        str | None,
-        typer.Option("--lock", help="Run at most one job with this key at a time in the tenant", metavar="KEY"),
-    ] = None,
-    sequence: SequenceOption = None,
-    on_dead: OnDeadOption = None,
-    pool: Annotated[
-        str | None,
-        typer.Option("--pool", help="Pool whose workers run the job (default: the handler's)", metavar="NAME"),
-    ] = None,
-    timeout: Annotated[
-        str | None,
-        typer.Option("--timeout", help="Time limit per attempt, such as 30s (default: the handler's)", metavar="TIME"),
-    ] = None,
-    retry_on: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--retry-on", help="Retry only this exception class, such as ConnectionError; repeatable", metavar="CLASS"
-        ),
-    ] = None,
-    expires: Annotated[
-        str | None,
-        typer.Option(
-            "--expires",
-            help="Drop the job unless it starts by this time, or this long after it is due, such as 20s",
-            metavar="TIME",
-        ),
-    ] = None,
     metadata: Annotated[
         str | None,
         typer.Option("--metadata", help="JSON object of up to 4 KiB for middleware and the handler", metavar="JSON"),
     ] = None,
-    on_failure: Annotated[
-        str | None,
-        typer.Option("--on-failure", help="Handler to enqueue if the job becomes a dead letter", metavar="NAME"),
-    ] = None,
-    sensitive: Annotated[
-        bool, typer.Option("--sensitive", help="Encrypt the payload, and erase it after the job succeeds")
-    ] = False,
-) -> int | None:
+) -> None:
     """Enqueue a job.
 
     Without a key, each call creates a new job. Repeating a key with the same payload returns the original delivery, and
@@ -189,33 +92,15 @@ def enqueue(
     body = AppInternals(app).rejections.count_error(
         lambda: parse_json_bytes(strip_bom(read_payload(payload, max_bytes)), unique_keys=True)
     )
-    policy = with_options(_default_policy(app, handler, allow_unknown) if default_policy else Policy(), options)
+    policy_options = {name: options.pop(name) for name in POLICY_OPTIONS}
+    policy = with_options(_default_policy(app, handler, allow_unknown) if default_policy else Policy(), policy_options)
+    if "expires" in options:
+        options["expires"] = read_expires(options["expires"])
+    if metadata is not None:
+        options["metadata"] = _parse_metadata(metadata)
     try:
         job = app.enqueue(
-            handler,
-            body,
-            key=identity,
-            tenant=session.tenant,
-            scope=scope,
-            destination=destination,
-            delay=delay,
-            at=None if at is None else read_instant(at, "at"),
-            priority=priority,
-            policy=policy,
-            allow_unknown=allow_unknown,
-            if_pending=cast("IfPending | None", if_pending),
-            debounce=debounce,
-            max_wait=max_wait,
-            lock=lock,
-            sequence=sequence,
-            on_dead=cast("OnDead | None", on_dead),
-            pool=pool,
-            timeout=timeout,
-            retry_on=retry_on or None,
-            expires=None if expires is None else read_expires(expires),
-            metadata=None if metadata is None else _parse_metadata(metadata),
-            on_failure=on_failure,
-            sensitive=sensitive,
+            handler, body, key=identity, tenant=session.tenant, policy=policy, allow_unknown=allow_unknown, **options
         )
     except UnknownHandler as exc:
         raise UnknownHandler(
@@ -233,7 +118,6 @@ def enqueue(
         changes.append(f"return the existing job {job.delivery_id}")
     stop_if_dry_run(*changes, delivery=job.delivery_id, created=job.created)
     _print_job(session, job)
-    return 0
 
 
 def _read_job_key(key: list[str] | None, key_json: str | None, *, unique: bool) -> Any:
@@ -332,9 +216,10 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
     return body
 
 
-@command("publish", settings=("tenant", "max_payload", "actor", "check_schemas"), changes=True)
+@command("publish", settings=("tenant", "max_payload", "actor", "check_schemas"), options=_EVENT_OPTIONS, changes=True)
 def publish(
     session: CliSession,
+    options: dict[str, Any],
     event_type: Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")],
     payload: Annotated[
         str,
@@ -353,37 +238,7 @@ def publish(
         ),
     ] = None,
     unique: Annotated[bool, typer.Option("--unique", help="Skip deduplication and always create a new event")] = False,
-    scope: Scope = None,
-    content_type: Annotated[str, typer.Option("--content-type", help="Media type of the payload")] = "application/json",
-    destination: Annotated[
-        str | None,
-        typer.Option(
-            "--destination",
-            help="Name or ID of the only destination that gets the event, if it subscribes to the event type",
-            metavar="NAME",
-            autocompletion=complete_destination,
-        ),
-    ] = None,
-    sequence: SequenceOption = None,
-    on_dead: OnDeadOption = None,
-    delay: Delay = None,
-    at: DueTime = None,
-    version: Annotated[
-        int | None,
-        typer.Option(
-            "--payload-version",
-            help="Version of the payload's format, sent in the redrive-event-version header (default: none)",
-            metavar="N",
-        ),
-    ] = None,
-    channels: Annotated[
-        list[str] | None,
-        typer.Option("--channel", help="Channel of the event, such as a project's ID; repeatable", metavar="NAME"),
-    ] = None,
-    sensitive: Annotated[
-        bool, typer.Option("--sensitive", help="Encrypt the payload, and erase it after it is delivered")
-    ] = False,
-) -> int | None:
+) -> None:
     """Publish an event to subscribed webhook destinations.
 
     Creates one delivery for each of the tenant's destinations that subscribes to the event type. Repeating an event ID
@@ -402,27 +257,12 @@ def publish(
         identity = _parse_json_key(event_id_json, "event_id_json")
     elif event_id is not None:
         identity = event_id
-    app = session.backend()
+    app, content_type = session.backend(), options.get("content_type", "application/json")
     body = AppInternals(app).rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
     if identity is not UNIQUE:
         body = _as_published(session, identity, body, content_type)
     try:
-        publication = app.publish(
-            event_type,
-            body,
-            event_id=identity,
-            tenant=session.tenant,
-            scope=scope,
-            content_type=content_type,
-            destination=destination,
-            delay=delay,
-            at=None if at is None else read_instant(at, "at"),
-            version=version,
-            channels=channels or (),
-            sensitive=sensitive,
-            sequence=sequence,
-            on_dead=cast("OnDead | None", on_dead),
-        )
+        publication = app.publish(event_type, body, event_id=identity, tenant=session.tenant, **options)
     except RedriveError as exc:
         is_not_json = content_type == "application/json" and not looks_like_json(body)
         if exc.code == "payload_invalid" and exc.hint is None and is_not_json:
@@ -445,7 +285,7 @@ def publish(
         }
         warning = {"warning": publication.warning} if publication.warning else {}
         session.out.document({**document, "over_ceiling": exceeded_limits, **warning})
-        return 0
+        return
     if publication.created:
         limit_note = f", accepted{_over_limit_suffix(exceeded_limits)}" if exceeded_limits else ""
         session.out.line(
@@ -463,7 +303,7 @@ def publish(
         session.out.line(f"  {delivery}")
     if publication.warning:
         session.out.note(publication.warning)
-    elif not publication.deliveries and destination is not None:
+    elif not publication.deliveries and (destination := options.get("destination")):
         session.out.note(f"the event was not sent to {destination} when it was first published. See: redrive status")
     elif not publication.deliveries:
         session.out.note(
@@ -471,8 +311,7 @@ def publish(
             "nothing is sent. See: redrive destination list"
         )
     else:
-        if delay is not None and publication.created:  # a bare number is in seconds, which some users do not expect
+        if "delay" in options and publication.created:  # a bare number is in seconds, which some users do not expect
             now = session.now()
-            session.out.note(f"it is due {format_time(now + duration_us(delay, 'delay'), now)}")
+            session.out.note(f"it is due {format_time(now + duration_us(options['delay'], 'delay'), now)}")
         session.out.note(f"track it with: redrive show {publication.deliveries[0]}")
-    return 0

@@ -10,7 +10,7 @@ from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
 
 
 @command("worker versions", ledger_wide=True)
-def list_(session: CliSession) -> int | None:
+def list_(session: CliSession) -> None:
     """Count unfinished deliveries by handler, payload (envelope) version and policy version.
 
     Also shows the workers that decode each version. You can remove a decoder once no unfinished delivery uses its
@@ -23,10 +23,10 @@ def list_(session: CliSession) -> int | None:
     if not output.is_table:
         document = view.as_dict()
         output.records(document.pop("items"), document)
-        return 0
+        return
     if not view.items:
         output.note("there are no unfinished deliveries, and no worker is running")
-        return 0
+        return
     pauses = session.backend().list_pauses()
     paused_handlers = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
     headers = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
@@ -41,7 +41,6 @@ def list_(session: CliSession) -> int | None:
         output.note(
             f"no unfinished delivery needs these decoders: {', '.join(unused)}; replayed dead letters still might"
         )
-    return 0
 
 
 def _table_row(item: EnvelopeView, paused_handlers: AbstractSet[str], now: int) -> tuple[Any, ...]:

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import OptionalReason, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, Yes, command
 from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Output, format_utc
 from redrive.cli.session import CliSession
@@ -22,7 +22,7 @@ def erase_tenant(
     options: dict[str, Any],
     reason: OptionalReason = None,
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Delete a tenant's jobs, events, endpoints, schedules and archives. Without --reason, only shows a preview.
 
     This cannot be undone. Your application's live tables are not changed. Exits with 5 if the erasure is unfinished:
@@ -31,8 +31,6 @@ def erase_tenant(
     Example: redrive ledger erase-tenant acme --reason "ticket 4711"
     """
     output, backend = session.out, session.backend(handlers=True)
-    if reason is not None:
-        check_reason(reason)
     preview = backend.erasures.preview(name, missing_ok=options.pop("missing_ok", False))
     if reason is None or (output.is_table and not yes):
         _print_erasure(output, preview)
@@ -58,7 +56,7 @@ def erase_tenant(
 def erasures(
     session: CliSession,
     name: Annotated[str | None, typer.Argument(help="Show this tenant's latest erasure", metavar="TENANT")] = None,
-) -> int | None:
+) -> None:
     """List the unfinished erasures, or show one tenant's progress or final report.
 
     Example: redrive ledger erasures acme
@@ -73,7 +71,6 @@ def erasures(
         output.table(["TENANT", "STARTED", "STATUS"], rows)
     else:
         output.line("no erasure is unfinished")
-    return 0
 
 
 def _print_erasure(output: Output, erasure: TenantErasure) -> None:

@@ -19,7 +19,7 @@ FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (
 
 
 @operation_command("failures", Failures.list)
-def failures(session: CliSession, options: dict[str, Any], failure: FailureId = None) -> int | None:
+def failures(session: CliSession, options: dict[str, Any], failure: FailureId = None) -> None:
     """List current failures by handler, destination or tenant, and by cause.
 
     A group covers deliveries in backoff and dead letters, and is listed until none remain. With an ID, the command
@@ -30,12 +30,8 @@ def failures(session: CliSession, options: dict[str, Any], failure: FailureId = 
     service, output = session.backend().failures, session.out
     tenant = options.get("tenant")
     if failure is not None:
-        group = service.get(failure, tenant=tenant)
-        if output.is_table:
-            output.print_fields(_details(group, session.backend().ledger.estimate()))
-        else:
-            output.document(_group_json(group))
-        return 0
+        show(session, failure, tenant)
+        return
     report = service.list(**options)
     health = read_health(session, tenant)
     blockers = [blocker for blocker in health.problems if not blocker.code.is_failure] if health else []
@@ -53,7 +49,15 @@ def failures(session: CliSession, options: dict[str, Any], failure: FailureId = 
             output.warn(caveat)
         if report.total > len(report.groups):
             output.note(f"showing {len(report.groups):,} of {report.total:,} groups; use --limit or --tenant for more")
-    return 0
+
+
+def show(session: CliSession, failure_id: str, tenant: str | None = None) -> None:
+    """Show one failure group."""
+    group = session.backend().failures.get(failure_id, tenant=tenant)
+    if session.out.is_table:
+        session.out.print_fields(_details(group, session.now()))
+    else:
+        session.out.document(_group_json(group))
 
 
 def _group_json(group: FailureGroup) -> dict[str, Any]:

@@ -13,7 +13,7 @@ lazy from redrive.ledger.stats.hangs import end_command
 
 
 @operation_command("worker stacks", Hangs.stacks)
-def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
+def stacks(session: CliSession, options: dict[str, Any]) -> None:
     """Show the live stacks of long-running and hung attempts.
 
     Lists the attempts that have run for 45 seconds or past their timeout, stalled ones first.
@@ -23,7 +23,7 @@ def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
     groups = session.operations.hangs.stacks(**options)
     if not session.out.is_table:
         session.out.records(group.as_dict() for group in groups)
-        return 0
+        return
     if not groups:
         session.out.note("no attempt has been running for 45 seconds or past its timeout")
     now = session.now()
@@ -38,11 +38,10 @@ def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
         session.out.note(
             f"if {name} is hung, end its attempts with: {end_command(name, session.selected_tenant)}{option}"
         )
-    return 0
 
 
 @operation_command("worker interrupt", Hangs.interrupt)
-def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
+def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = False) -> None:
     """End a hung handler's stalled attempts, without restarting workers.
 
     Each attempt counts, and has an unknown outcome to which the job's retry policy applies. Without --pause, the
@@ -54,7 +53,7 @@ def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = Fal
     result = session.operations.hangs.interrupt(**options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(result.as_dict())
-        return 0
+        return
     session.out.line(f"interrupted {plural(len(result.deliveries), 'attempt')} of {handler}")
     if result.left_active:
         session.out.note(
@@ -67,4 +66,3 @@ def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = Fal
         scope = ["--handler", handler] if tenant is None else ["--tenant", tenant]
         pause_command = shlex.join(["redrive", "pause", *scope, "--reason", options["reason"]])
         session.out.note(f"nothing was paused; to pause anyway, run: {pause_command}")
-    return 0

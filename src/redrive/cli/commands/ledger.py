@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from redrive.cli.command import OptionalReason, Reason, Yes, check_reason, command
+from redrive.cli.command import OptionalReason, Reason, Yes, command
 from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -31,7 +31,7 @@ def _source_ledger(session: CliSession) -> tuple[str, str]:
 
 
 @command("ledger copy", settings=("actor",), changes=True)
-def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: OptionalReason = None) -> int | None:
+def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: OptionalReason = None) -> int:
     """Copy a SQLite ledger to PostgreSQL, and verify the copy.
 
     Stop all workers and producers first. The SQLite ledger becomes read-only, so that no work is lost or run twice. If
@@ -39,8 +39,6 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
 
     Example: redrive ledger copy --to postgresql://redrive@db.example.com/shop
     """
-    if reason is not None:
-        check_reason(reason)
     (url, environment), output = _source_ledger(session), session.out
     with output.progress("copying rows") as progress:
         copy_result = copy_ledger(
@@ -69,7 +67,7 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
 
 
 @command("ledger reopen", settings=("actor",), changes=True)
-def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
+def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> None:
     """Make a copied SQLite ledger writable again.
 
     Stop using the PostgreSQL copy first. Nothing is copied back: work enqueued on PostgreSQL stays there, and
@@ -77,19 +75,16 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
 
     Example: redrive ledger reopen --reason "move postponed"
     """
-    check_reason(reason)
     url, environment = _source_ledger(session)
     session.out.confirm("reopen the SQLite ledger? Deliveries that finished on PostgreSQL will run again.", yes=yes)
     reopened = source.reopen(url, environment, actor=session.actor, reason=reason)
-    if session.out.is_table:
-        session.out.line("the ledger is writable again" if reopened else "the ledger is already writable")
-    else:
-        session.out.document({"reopened": reopened})
-    return 0
+    session.out.result(
+        ("the ledger is writable again" if reopened else "the ledger is already writable"), {"reopened": reopened}
+    )
 
 
 @command("ledger rekey", settings=("actor",), ledger_wide=True, changes=True)
-def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
+def rekey(session: CliSession, reason: OptionalReason = None) -> int:
     """Encrypt all stored secrets and sensitive jobs and events with the first key in secret_keys.
 
     First append the new key in every process. When all have it, move it to the front and run this command. After it
@@ -98,8 +93,6 @@ def rekey(session: CliSession, reason: OptionalReason = None) -> int | None:
 
     Example: redrive ledger rekey --reason "yearly rotation"
     """
-    if reason is not None:
-        check_reason(reason)
     app, output = session.app(handlers=session.settings.secret_keys is None), session.out
     result = app.destinations.rekey(actor=session.actor, reason=reason)
     session.status = 1 if result.unreadable else 0

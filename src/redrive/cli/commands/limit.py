@@ -25,7 +25,7 @@ _LIMIT_OPTIONS: Final = operation_options(
 
 
 @command("limit set", settings=("actor",), options=_SCOPE_OPTIONS | _LIMIT_OPTIONS, changes=True)
-def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
+def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
     The limits apply across all workers as soon as the command returns. Omitted options keep their values. Pass none to
@@ -54,17 +54,15 @@ def set_(session: CliSession, options: dict[str, Any], reason: OptionalReason = 
     if scope == Gate.for_tenant(EACH) and not view.limit.empty:
         for finding in check_tenant_use(session):
             session.out.warn(f"{finding.value}; {finding.advice}")
-    if not session.out.is_table:
+    if session.out.is_table:
+        scope_text = limit_scope_text(view.kind, view.name, _scope_labels(session), view.handler)
+        session.out.line(f"{scope_text}: {_limits_text(view)}")
+    else:
         session.out.document({**scope_json(session, view), "known": selected.known})
-        return 0
-    session.out.line(
-        f"{limit_scope_text(view.kind, view.name, _scope_labels(session), view.handler)}: {_limits_text(view)}"
-    )
-    return 0
 
 
 @command("limit clear", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)
-def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> int | None:
+def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason = None) -> None:
     """Remove a scope's limits, reverting to those in the configuration or inherited from '*'.
 
     To remove a single limit, set it to none, as in limit set --rate none.
@@ -77,7 +75,6 @@ def clear(session: CliSession, options: dict[str, Any], reason: OptionalReason =
         session.out.line(f"cleared the limits of {scope_text}")
     else:
         session.out.document({**scope.as_dict(), "cleared": True})
-    return 0
 
 
 @command("limit unblock", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)
@@ -85,14 +82,13 @@ def unblock(
     session: CliSession,
     options: dict[str, Any],
     reason: Reason,
-) -> int | None:
+) -> None:
     """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker.
 
     Example: redrive limit unblock --destination orders --reason 'quota raised'
     """
     scope = _lift(session, options, partial(session.backend().limits.unblock, reason=reason, actor=session.actor))
     print_unblocked(session, scope)
-    return 0
 
 
 def print_unblocked(session: CliSession, scope: LimitScope) -> None:
@@ -104,7 +100,7 @@ def print_unblocked(session: CliSession, scope: LimitScope) -> None:
 
 
 @command("limit list", ledger_wide=True)
-def list_(session: CliSession) -> int | None:
+def list_(session: CliSession) -> None:
     """List active limits, blocks, pauses and tripped circuit breakers.
 
     Example: redrive limit list
@@ -112,10 +108,10 @@ def list_(session: CliSession) -> int | None:
     views = session.backend().limits.list()
     if not session.out.is_table:
         session.out.records(scopes_json(session, views))
-        return 0
+        return
     if not views:
         session.out.note("no limits are set; see: redrive limit set --help")
-        return 0
+        return
     names = _scope_labels(session)
     rows: list[list[Cell]] = [
         [
@@ -128,7 +124,6 @@ def list_(session: CliSession) -> int | None:
         for view in views
     ]
     session.out.table(["SCOPE", "LIMITS", "IN USE", "BLOCKED", "SET BY"], rows)
-    return 0
 
 
 def _lift(session: CliSession, options: dict[str, Any], lift: Callable[[Gate], object]) -> LimitScope:

@@ -21,7 +21,7 @@ Listen = Annotated[
 
 
 @command("status metrics")
-def metrics(session: CliSession, listen: Listen = None) -> int | None:
+def metrics(session: CliSession, listen: Listen = None) -> None:
     """Print Prometheus metrics, or serve them with --listen.
 
     Metrics come from the ledger, so one exporter covers all workers. The endpoint has no authentication and exposes
@@ -33,10 +33,10 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
     app = session.app()
     if listen is None and not session.out.is_table:
         session.out.records(parse_metrics(app.metrics()))
-        return 0
+        return
     if listen is None:
         session.out.raw(app.metrics().rstrip("\n"))
-        return 0
+        return
     host, port = _parse_address(listen)
     app.ledger  # noqa: B018 - open it now, to fail before serving
     try:
@@ -51,7 +51,6 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
             server.serve_forever()
         finally:
             signal.signal(signal.SIGTERM, previous_handler)
-    return 0
 
 
 def _parse_address(text: str) -> tuple[str, int]:

@@ -42,7 +42,7 @@ Subject = Annotated[
 
 
 @operation_command("pause", PauseMixin.pause, flags={**SCOPE_FLAGS, "duration": "--for"})
-def pause(session: CliSession, options: dict[str, Any], subject: Subject = None, yes: UnusedYes = False) -> int | None:
+def pause(session: CliSession, options: dict[str, Any], subject: Subject = None, yes: UnusedYes = False) -> None:
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 
     Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
@@ -62,14 +62,12 @@ def pause(session: CliSession, options: dict[str, Any], subject: Subject = None,
         _print_hold(session, paused)
     else:
         _print_pause(session, paused, options)
-    return 0
 
 
 def _print_hold(session: CliSession, view: DeliveryView) -> None:
-    if not session.out.is_table:
-        session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
-        return
-    session.out.line(f"{view.id} is held")
+    session.out.result(
+        (f"{view.id} is held"), {"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]}
+    )
     session.out.note(f"undo with: redrive resume {view.id} --reason checked")
 
 
@@ -101,7 +99,7 @@ def resume(
     ] = False,
     subject: Subject = None,
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Resume paused deliveries, a disabled destination or a halted replay.
 
     Ends the pause on one scope. Other pauses still apply. After a pause with --age stop, deadlines are extended by the
@@ -176,12 +174,8 @@ def _print_report(session: CliSession, report: ResumeReport) -> None:
 
 
 def _print_release(session: CliSession, view: DeliveryView, *, can_start: bool) -> None:
-    if not session.out.is_table:
-        session.out.document({"delivery": view.id, "released": can_start, "hold": view.hold})
-    elif can_start:
-        session.out.line(f"{view.id} is released")
-    else:
-        session.out.line(f"{view.id} is released, and waits until its destination is enabled")
+    text = f"{view.id} is released" + ("" if can_start else ", and waits until its destination is enabled")
+    session.out.result(text, {"delivery": view.id, "released": can_start, "hold": view.hold})
 
 
 def _print_ended_pause(session: CliSession, ended_pause: PauseView, report: ResumeReport) -> None:

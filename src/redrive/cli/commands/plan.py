@@ -38,9 +38,7 @@ lazy from redrive.operations.replays.rules import is_stored
 
 
 @command("replay plan", settings=("actor",), options=PLAN_OPTIONS, changes=True)
-def create(
-    session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: FixReason = None
-) -> int | None:
+def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: FixReason = None) -> None:
     """Save a fixed set of dead letters as a replay plan, without sending anything.
 
     Shows which deliveries are included and why others are excluded. Without --reason, this is only a preview. A large
@@ -59,8 +57,7 @@ def create(
             session.out.note("preview only; pass --reason to create the plan")
         else:
             session.out.document(preview.as_dict())
-        return 0
-    check_reason(reason)
+        return
     describe_change(
         f"save a plan to replay {plural(preview.selected, 'delivery')}{target_text(preview.to)}",
         preview=preview.as_dict(),
@@ -68,17 +65,16 @@ def create(
     view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
-        return 0
+        return
     session.out.line(format_replay(view, session.now()), style="bold")
     if view.awaits_approval:
         print_approval_steps(session, view)
     else:
         session.out.note(f"start it: redrive replay start {view.id}")
-    return 0
 
 
 @operation_command("replay list", Plans.list, without=("before", "after"), settings=("tenant",))
-def list_(session: CliSession, options: dict[str, Any]) -> int | None:
+def list_(session: CliSession, options: dict[str, Any]) -> None:
     """List replay plans, newest first.
 
     Example: redrive replay list --limit 5
@@ -87,10 +83,10 @@ def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     now = session.now()
     if not session.out.is_table:
         session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in replays)
-        return 0
+        return
     if not replays:
         session.out.note("no replay plans; create one with: redrive replay plan")
-        return 0
+        return
     rows = [
         (
             view.id,
@@ -106,15 +102,14 @@ def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     ]
     count_headers = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
     session.out.table(("ID", "STATE", *count_headers, "BY", "WHY", "CREATED"), rows, right=count_headers)
-    return 0
 
 
-def show(session: CliSession, replay_id: str) -> int | None:
+def show(session: CliSession, replay_id: str) -> None:
     """Show a replay plan as it was created, for review before approval."""
     view = session.backend().plans.show(replay_id)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
-        return 0
+        return
     output, now, preview = session.out, session.now(), view.shown
     output.line(format_replay(view, now), style="bold")
     wording = plan_wording(view.selection)
@@ -156,20 +151,11 @@ def show(session: CliSession, replay_id: str) -> int | None:
             ("digest", view.digest),
         ]
     )
-    show_replay_notes(  # plans saved by older releases lack these fields
-        session,
-        retryable=preview.get("retryable", 0),
-        last_replay=preview.get("last_replay", 0),
-        admin_command=preview.get("admin_command"),
-        order_warnings=preview.get("order_warnings", ()),
-        chord_members=preview.get("chord_members", 0),
-        errbacks_run=preview.get("errbacks_run", 0),
-    )
-    return 0
+    show_replay_notes(session, preview)
 
 
 @operation_command("replay items", Plans.items, settings=("tenant",))
-def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
+def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> None:
     """List the result of each delivery in a replay, oldest first.
 
     Example: redrive replay items rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
@@ -177,7 +163,7 @@ def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> 
     replay_items, next_cursor = session.backend().plans.items(replay_id, actor=session.actor, **options)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in replay_items), {"next": next_cursor})
-        return 0
+        return
     now = session.now()
     session.out.table(
         ("DELIVERY", "VERDICT", "STATE", "WHY", "WHEN"),
@@ -194,11 +180,10 @@ def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> 
     )
     if next_cursor is not None:
         session.out.note(f"for more results, pass --after {next_cursor}")
-    return 0
 
 
 @command("replay diff", settings=("tenant",))
-def diff(session: CliSession, replay_id: ReplayId) -> int | None:
+def diff(session: CliSession, replay_id: ReplayId) -> None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan.
 
     Example: redrive replay diff rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
@@ -206,7 +191,7 @@ def diff(session: CliSession, replay_id: ReplayId) -> int | None:
     changes = session.backend().plans.diff(replay_id, actor=session.actor)
     if not session.out.is_table:
         session.out.document(changes.as_dict())
-        return 0
+        return
     for reason, count in changes.gone.items():
         session.out.line(f"{count:,} would be skipped: {reason.replace('_', ' ')}")
     for reason, count in changes.left_out.items():
@@ -215,11 +200,10 @@ def diff(session: CliSession, replay_id: ReplayId) -> int | None:
         session.out.line(f"{changes.new:,} more now match the filters but are not in the plan")
     if not changes.gone and not changes.new and not changes.left_out:
         session.out.line("nothing has changed")
-    return 0
 
 
 @operation_command("replay approve", Plans.approve, settings=("tenant",))
-def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
+def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> None:
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.
@@ -230,18 +214,16 @@ def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -
         show_event_types(session, session.backend().plans.show(replay_id).shown.get("event_types", ()))
     view = session.backend().plans.approve(replay_id, actor=session.actor, **options)
     print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive replay start {view.id}")
-    return 0
 
 
 @operation_command("replay reject", Plans.reject, settings=("tenant",))
-def reject(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
+def reject(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> None:
     """Reject a replay plan, leaving its dead letters unchanged.
 
     Example: redrive replay reject rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'too wide'
     """
     view = session.backend().plans.reject(replay_id, actor=session.actor, **options)
     print_replay_change(session, view, f"rejected: {view.id}; nothing was sent")
-    return 0
 
 
 @command("replay rules", settings=("actor",), changes=True)
@@ -254,7 +236,7 @@ def rules(
         ),
     ] = None,
     reason: OptionalReason = None,
-) -> int | None:
+) -> None:
     """Show or set the plan size above which a second person must approve.
 
     A threshold set with --approve-over is stored in the ledger and overrides every user's configuration. Changing it
@@ -280,4 +262,3 @@ def rules(
         threshold = "never" if approval_limit is None else approval_limit
         session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
         session.out.note(f"to enforce it everywhere: redrive replay rules --approve-over {threshold} --reason policy")
-    return 0

@@ -21,7 +21,7 @@ def portal_link(
     portal_url: Annotated[str, typer.Argument(help="URL or path at which the portal is served", metavar="PORTAL_URL")],
     tenant: Annotated[str, typer.Option("--tenant", help="Tenant whose portal the link opens", metavar="TENANT")],
     options: dict[str, Any],
-) -> int | None:
+) -> None:
     """Create a link that opens a tenant's portal once, and print it.
 
     Example: redrive token portal-link https://webhooks.example.com --tenant acme --read-only
@@ -32,4 +32,3 @@ def portal_link(
         session.out.raw(url)
     else:
         session.out.document({"url": url})
-    return 0

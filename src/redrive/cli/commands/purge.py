@@ -24,9 +24,7 @@ Limit = Annotated[
 
 
 @command("ledger purge", settings=("retention", "actor"))
-def purge(
-    session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: OptionalReason = None
-) -> int | None:
+def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: OptionalReason = None) -> None:
     """Delete finished deliveries past their retention period.
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
@@ -39,8 +37,9 @@ def purge(
     rules = session.app(handlers=not session.settings.is_set("retention")).retention
     if rules is None or rules.shortest is None:
         if dry_run:
-            _report_no_retention(session)
-            return 0
+            document = {**PurgeCounts(dry_run=True).as_dict(), "rules": None}
+            session.out.result("nothing would be deleted: retention is not set", document)
+            return
         raise InvalidInput(
             "nothing to delete: retention is not set",
             param="retention",
@@ -51,13 +50,10 @@ def purge(
     if session.settings.origin("retention") != "flag --retention":
         rules = _with_other_applications(session, rules)
     result = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
-    if not session.out.is_table:
-        session.out.document({**result.as_dict(), "rules": rules.as_dict()})
-        return 0
-    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_summary(result)}")
+    summary = f"{'would delete' if dry_run else 'deleted'} {_summary(result)}"
+    session.out.result(summary, {**result.as_dict(), "rules": rules.as_dict()})
     if result.more:
         session.out.note("stopped at the limit; more remain to be deleted")
-    return 0
 
 
 def _with_other_applications(session: CliSession, rules: RetentionRules) -> RetentionRules:
@@ -71,13 +67,6 @@ def _with_other_applications(session: CliSession, rules: RetentionRules) -> Rete
     for finding in check_periods(rules, others):
         session.out.note(f"warning: {finding.value}; to override them, pass --retention")
     return longest_periods(rules, others)
-
-
-def _report_no_retention(session: CliSession) -> None:
-    if session.out.is_table:
-        session.out.line("nothing would be deleted: retention is not set")
-    else:
-        session.out.document({**PurgeCounts(dry_run=True).as_dict(), "rules": None})
 
 
 def _summary(result: PurgeCounts) -> str:

@@ -33,7 +33,7 @@ Vhost = Annotated[
 @command("queue setup", changes=True)
 def setup(
     session: CliSession, name: Name, show_definitions: Definitions = False, iam: Iam = False, vhost: Vhost = None
-) -> int | None:
+) -> None:
     """Create a queue and its dead-letter queue on the broker.
 
     Idempotent: only the missing parts are created.
@@ -58,17 +58,16 @@ def setup(
             output.raw("\n".join(document["commands"]))
         else:
             output.note(f"queue {name} needs no setup")
-        return 0
+        return
     created = asyncio.run(_create_on_broker(session, queue))
     stop_if_dry_run(*(f"create {part}" for part in created), queue=name)
     if not output.is_table:
         output.document({"queue": name, "created": created})
-        return 0
+        return
     for part in created:
         output.line(f"created {part}")
     if not created:
         output.line(f"queue {name} is set up")
-    return 0
 
 
 def _find_queue(session: CliSession, name: str) -> QueueSettings:

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive.cli.bulk import read_ids, show_event_types
-from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.command import Yes, command
 from redrive.cli.commands.replay_output import (
     FixReason,
     format_replay,
@@ -57,7 +57,7 @@ def recover(
     yes: Yes = False,
     deliveries: Subjects = None,
     task: ImportedTask = None,
-) -> int | None:
+) -> int:
     """Send failed deliveries again after a fix.
 
     Retries the waiting deliveries early, and replays the dead letters, starting with a canary batch. Shows one preview
@@ -76,8 +76,6 @@ def recover(
         raise InvalidInput("--task and --scope select different scopes", param="scope", hint="pass only one of them")
     ids, output = read_ids(deliveries) or OMITTED, session.out
     options = {**options, "attended": is_interactive(), "actor": session.actor}
-    if reason is not None:
-        check_reason(reason)
     load_preview = partial(session.backend().preview_recovery, ids)
     preview = load_preview(**options)
     if output.can_ask and not (yes or dry_run):

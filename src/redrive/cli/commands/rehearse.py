@@ -43,7 +43,7 @@ _MARKS: Final = {
 @command("ledger rehearse", settings=("mechanism", "tenant", "actor", "allowed_private", "allowed_ports", "allow_http"))
 def rehearse(
     session: CliSession, destination: Destination = None, junit: Junit = None, yes: Yes = False, dry_run: DryRun = False
-) -> int | None:
+) -> int:
     """Rehearse an outage and its recovery on your ledger.
 
     Tests retries, dead letters, replay and worker failures with your mechanism and approval rules. The rehearsal uses
@@ -85,10 +85,7 @@ def _describe(session: CliSession, name: str | None) -> None:
         origin = parse_url(destination.settings.url).origin
         subject |= {"tenant": destination.tenant, "destination": destination.name, "origin": origin}
         text = f"would send one redrive.test event twice to {destination.name} at {origin}"
-    if session.out.is_table:
-        session.out.line(text)
-    else:
-        session.out.document(subject)
+    session.out.result((text), subject)
 
 
 def _rehearse(session: CliSession) -> RehearsalReport:

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from redrive.cli.command import EXIT_INTERRUPTED, Reason, check_reason, command
+from redrive.cli.command import EXIT_INTERRUPTED, Reason, command
 from redrive.cli.commands.replay_output import (
     ReplayId,
     Wait,
@@ -37,7 +37,7 @@ OptionalReplayId = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...
 
 
 @command("replay start", settings=("actor", "tenant"), changes=True)
-def start(session: CliSession, replay_id: ReplayId) -> int | None:
+def start(session: CliSession, replay_id: ReplayId) -> None:
     """Start a planned replay.
 
     Returns immediately. Running workers, or redrive replay watch, requeue the deliveries at the planned rate.
@@ -47,11 +47,10 @@ def start(session: CliSession, replay_id: ReplayId) -> int | None:
     view = session.backend().releases.start(replay_id, actor=session.actor, attended=is_interactive())
     print_replay_change(session, view)
     session.out.note(f"see: redrive replay watch {view.id}")
-    return 0
 
 
 @command("replay watch", settings=("tenant",), changes=True)
-def watch(session: CliSession, replay_id: ReplayId, wait: Wait = "1m") -> int | None:
+def watch(session: CliSession, replay_id: ReplayId, wait: Wait = "1m") -> int:
     """Show a replay's progress and keep it advancing until it finishes.
 
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
@@ -105,10 +104,7 @@ def watch_and_report(
             view = releases.watch(replay_id, stop=stop, wait_s=wait_s, seen=on_progress)
         if stop.is_set() and halt and view.state == "releasing":
             view = releases.halt(replay_id, reason="interrupted at the command line", actor=session.actor)
-    if session.out.is_table:
-        show_report(session, view)
-    else:
-        session.out.document(replay_json(session, view))
+    show_report(session, view)
     return view, stop.is_set()
 
 
@@ -118,14 +114,13 @@ def halt(
     reason: Reason,
     replay_id: OptionalReplayId = None,
     every: Annotated[bool, typer.Option("--all", help="Halt all running replays")] = False,
-) -> int | None:
+) -> None:
     """Halt one replay or all replays, so that no more deliveries start.
 
     Deliveries that were already attempted keep retrying. To stop those too, use redrive pause.
 
     Example: redrive replay halt --all --reason 'receiver overloaded'
     """
-    check_reason(reason)
     if (replay_id is None) is not every:
         raise InvalidInput(
             "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive replay list"
@@ -133,18 +128,17 @@ def halt(
     releases = session.backend().releases
     if replay_id is not None:
         print_halted(session, releases.halt(replay_id, reason=reason, actor=session.actor))
-        return 0
+        return
     describe_change("halt all running replays")
     halted_ids = releases.halt_all(reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"halted": halted_ids})
-        return 0
+        return
     session.out.print_stderr(
         f"halted {plural(len(halted_ids), 'replay')}" + (f": {', '.join(halted_ids)}" if halted_ids else "")
     )
     for halted_id in halted_ids:
         _warn_of_stopped_sequences(session, halted_id)
-    return 0
 
 
 def print_halted(session: CliSession, view: ReplayView) -> None:
@@ -165,7 +159,7 @@ def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
 
 
 @operation_command("replay resume", Releases.resume, without=("attended",), settings=("tenant",))
-def resume(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
+def resume(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> None:
     """Resume a halted replay.
 
     It skips the deliveries that failed again. To keep their order, recover those first, with recover --redrive ID.
@@ -176,7 +170,6 @@ def resume(session: CliSession, options: dict[str, Any], replay_id: ReplayId) ->
         options["rate"] = Rate.parse(options["rate"])
     view = session.backend().releases.resume(replay_id, actor=session.actor, attended=is_interactive(), **options)
     print_resumed(session, view)
-    return 0
 
 
 def print_resumed(session: CliSession, view: ReplayView) -> None:
@@ -194,31 +187,27 @@ def set_rate(
     replay_id: ReplayId,
     rate: Annotated[str, typer.Argument(help="New replay rate, such as 4/s or 100/min")],
     reason: Reason,
-) -> int | None:
+) -> None:
     """Change a replay's rate, up to the planned rate.
 
     Example: redrive replay set-rate rdr_01j9x6m2q8r4t7v0w3y5z8b1cd 2/s --reason overload
     """
-    check_reason(reason)
     view = session.backend().releases.set_rate(replay_id, Rate.parse(rate), reason=reason, actor=session.actor)
     print_replay_change(session, view)
-    return 0
 
 
 @command("replay end", settings=("actor", "tenant"), changes=True)
-def end(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
+def end(session: CliSession, replay_id: ReplayId, reason: Reason) -> None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan.
 
     Example: redrive replay end rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason superseded
     """
-    check_reason(reason)
     view = session.backend().releases.end(replay_id, reason=reason, actor=session.actor)
     print_replay_change(session, view)
-    return 0
 
 
 @command("replay report", settings=("tenant",))
-def report(session: CliSession, replay_id: ReplayId) -> int | None:
+def report(session: CliSession, replay_id: ReplayId) -> int:
     """Show a replay's results and failure reasons.
 
     Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were
@@ -227,10 +216,7 @@ def report(session: CliSession, replay_id: ReplayId) -> int | None:
     Example: redrive replay report rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
     view = session.backend().plans.show(replay_id)
-    if session.out.is_table:
-        show_report(session, view)
-    else:
-        session.out.document(replay_json(session, view))
+    show_report(session, view)
     return replay_exit_code(view)
 
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from redrive.cli.bulk import Ids
-from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.command import Yes, command
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
@@ -30,7 +30,7 @@ def replay(
     reason: FixReason = None,
     wait: Wait = "1m",
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Approve or inspect replays, or run one with advanced options.
 
     A replay sends dead letters again at a controlled rate, and redrive recover is the usual way to start one. This
@@ -62,7 +62,6 @@ def replay(
         elif preview.selected:
             session.out.note("preview only; pass --reason to replay these deliveries")
         return 5 if reason is not None and preview.left_out else 0
-    check_reason(reason)
     describe_change(preview=preview.as_dict())
     session.out.confirm(
         f"replay {plural(preview.selected, 'delivery')}{target_text(preview.to)} at {replay_pacing.rate}?", yes=yes

@@ -191,15 +191,7 @@ def show_preview(
     for evidence in found.evidence:
         is_change = evidence.name not in (CELERY_SENDER, ORIGIN_DEPTH)
         output.note(f"since they were dead-lettered: {evidence.text}" if is_change else evidence.text)
-    show_replay_notes(
-        session,
-        retryable=found.retryable,
-        last_replay=found.last_replay,
-        admin_command=found.admin_command,
-        order_warnings=found.order_warnings,
-        chord_members=found.chord_members,
-        errbacks_run=found.errbacks_run,
-    )
+    show_replay_notes(session, found.as_dict())
 
 
 def _show_selection(
@@ -251,28 +243,19 @@ def _suggest_resuming_destinations(session: CliSession, preview: PlanPreview) ->
         )
 
 
-def show_replay_notes(
-    session: CliSession,
-    *,
-    retryable: int,
-    last_replay: int,
-    admin_command: str | None,
-    order_warnings: Sequence[str] = (),
-    chord_members: int = 0,
-    errbacks_run: int = 0,
-) -> None:
-    """Print the notes that end a preview or a saved plan. The arguments are fields of ``PlanPreview``."""
-    if retryable:
+def show_replay_notes(session: CliSession, preview: Mapping[str, Any]) -> None:
+    """Print the notes that end a preview, given in its stored form. Older releases stored fewer fields."""
+    if retryable := preview.get("retryable"):
         session.out.note(f"included: {retryable_text(retryable)}")
-    if admin_command is not None:
+    if admin_command := preview.get("admin_command"):
         session.out.note(f"to allow one more replay, an admin can run: {admin_command}")
-    if last_replay:
+    if last_replay := preview.get("last_replay"):
         session.out.warn(f"last replay: {last_replay_text(last_replay)}")
-    if chord_members:
+    if chord_members := preview.get("chord_members"):
         session.out.warn(f"chords: {chord_text(chord_members)}")
-    if errbacks_run:
+    if errbacks_run := preview.get("errbacks_run"):
         session.out.warn(f"errbacks: {errbacks_text(errbacks_run)}")
-    for warning in order_warnings:
+    for warning in preview.get("order_warnings", ()):
         session.out.warn(f"order: {warning}")
 
 
@@ -316,9 +299,8 @@ def show_sample(
     dead_letters = session.operations.dead_letters(
         DeadLetterFilter(deliveries=deliveries, state=None, until=until)
     ).items
-    latest = {
-        dead_letter.delivery: dead_letter for dead_letter in reversed(dead_letters)
-    }  # Keep the newest generation of each.
+    # Keep the newest generation of each.
+    latest = {dead_letter.delivery: dead_letter for dead_letter in reversed(dead_letters)}
     rows = [
         (
             dead_letter.delivery,
@@ -389,12 +371,15 @@ def format_totals(view: ReplayView) -> str:
 def show_report(session: CliSession, view: ReplayView) -> None:
     """Print a replay's progress and the reasons for failed and skipped deliveries."""
     output, now = session.out, session.now()
+    if not output.is_table:
+        output.document(replay_json(session, view))
+        return
     output.line(format_totals(view), style="bold")
     rows = [
         (
             f"{reason.count:,}",
             "failed again" if reason.state == "failed" else "skipped",
-            _reason_text(reason.why),
+            _SKIP_REASONS.get(reason.why, reason.why),
             format_time(reason.latest_at, now),
         )
         for reason in session.backend().releases.reasons(view.id)
@@ -455,10 +440,6 @@ def _show_order_after_halt(session: CliSession, view: ReplayView) -> None:
 def _new_errors(session: CliSession, view: ReplayView) -> Sequence[ErrorGroup]:
     """Return the exceptions of the deliveries that failed again."""
     return session.backend().releases.errors(view.id) if view.failed else ()
-
-
-def _reason_text(reason: str) -> str:
-    return _SKIP_REASONS.get(reason, reason)
 
 
 def replay_json(session: CliSession, view: ReplayView) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive.cli.bulk import read_ids
-from redrive.cli.command import ReasonOrPreview, Yes, check_reason
+from redrive.cli.command import ReasonOrPreview, Yes
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.commands.replay_output import Wait, is_interactive, show_resend
 from redrive.cli.operation_options import operation_command
@@ -45,7 +45,7 @@ def resend(
     reason: ReasonOrPreview = None,
     wait: Wait = "1m",
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Send delivered events again, or backfill a new destination.
 
     Each event gets a new delivery with a new webhook-id, so receivers process it again. A resend runs as a replay, with
@@ -75,7 +75,6 @@ def resend(
         elif preview.selected:
             output.note(f"preview only; pass --reason to send these {noun}s")
         return status
-    check_reason(reason)
     describe_change(preview=preview.as_dict())
     output.confirm(f"send {plural(preview.selected, noun)} at {rate}?", yes=yes)
     view = backend.resend(ids, reason=reason, seen=preview, attended=is_interactive(), actor=session.actor, **options)

@@ -29,7 +29,7 @@ def suggest(
             "--database", help="The table's database, as a URL or env:NAME (default: the ledger's)", metavar="URL"
         ),
     ] = None,
-) -> int | None:
+) -> None:
     """Read a table's schema and print a commented policy for redrive.toml. Changes nothing.
 
     Example: redrive sweep suggest note
@@ -39,7 +39,6 @@ def suggest(
         session.out.raw(text.rstrip("\n"))
     else:
         session.out.document({"table": table, "toml": text})
-    return 0
 
 
 @command("sweep check")
@@ -61,7 +60,7 @@ def check(
             help="Also insert a trial hold, and delete, restore and compare a few rows, then roll back. Fires triggers",
         ),
     ] = False,
-) -> int | None:
+) -> int:
     """Check indexes, types, triggers and privileges, and count expired and held rows. Changes nothing.
 
     Exits with 5 if a policy has an error that prevents sweeps, or fails its rehearsal.
@@ -93,7 +92,7 @@ def check(
 
 
 @operation_command("sweep install", Sweeps.install)
-def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> int | None:
+def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> None:
     """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent.
 
     Then prints the errors and warnings of sweep check, which do not change the exit status.
@@ -103,7 +102,8 @@ def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> 
     sweeps = session.app(handlers=True).sweeps
     allow_published = options.pop("allow_published", False)
     if sql:
-        return _print_sql(session, sweeps.install_sql(**options))
+        _print_sql(session, sweeps.install_sql(**options))
+        return
     if current_dry_run() is not None and (script := sweeps.install_sql(**options)):
         describe_change("create or upgrade redrive's tables and triggers; --sql prints the statements", sql=script)
     policy_names = sweeps.install(**options, allow_published=allow_published, actor=session.actor)
@@ -123,11 +123,10 @@ def install(session: CliSession, options: dict[str, Any], sql: _Sql = False) -> 
             session.out.note(f"to preview a sweep, run: redrive sweep plan {policy_names[0]}")
     else:
         session.out.line(NO_POLICY)
-    return 0
 
 
 @operation_command("sweep uninstall", Sweeps.uninstall)
-def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, yes: Yes = False) -> int | None:
+def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, yes: Yes = False) -> None:
     """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives.
 
     Example: redrive sweep uninstall --reason 'policy retired' --dry-run
@@ -136,7 +135,8 @@ def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, y
     reason = options.pop("reason", None)
     script = sweeps.uninstall_sql(**options)
     if sql:
-        return _print_sql(session, script)
+        _print_sql(session, script)
+        return
     removed = False
     if script:
         if session.selected_tenant is not None:
@@ -147,16 +147,11 @@ def uninstall(session: CliSession, options: dict[str, Any], sql: _Sql = False, y
             )
         session.out.confirm("drop redrive's triggers and tables, and delete all sweep receipts and archives?", yes=yes)
         removed = sweeps.uninstall(**options, reason=reason, actor=session.actor)
-    if session.out.is_table:
-        session.out.line("uninstalled" if removed else "nothing is installed")
-    else:
-        session.out.document({"uninstalled": removed})
-    return 0
+    session.out.result(("uninstalled" if removed else "nothing is installed"), {"uninstalled": removed})
 
 
-def _print_sql(session: CliSession, script: str) -> int:
+def _print_sql(session: CliSession, script: str) -> None:
     if session.out.is_table:
         session.out.raw(script.rstrip("\n") or "-- Nothing to change.")
     else:
         session.out.document({"sql": script})
-    return 0

@@ -21,7 +21,7 @@ def retry(
     deliveries: Ids = None,
     reason: ReasonOrPreview = None,
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Retry waiting deliveries now, instead of after their backoff.
 
     Shows a preview and asks for confirmation. No extra attempt is granted, and limits still apply. An open circuit

@@ -63,7 +63,7 @@ def list_(
     limit: Annotated[
         int, typer.Option("--limit", "-n", help="Maximum number of tenants' schedules to show", min=1, metavar="N")
     ] = 100,
-) -> int | None:
+) -> int:
     """List the declared schedules and then tenants' schedules, with their next due time and last result.
 
     Example: redrive schedule list --fail
@@ -117,7 +117,7 @@ def _print_declared(session: CliSession, schedules: Sequence[ScheduleView], now:
 
 
 @command("schedule next", settings=("tenant",))
-def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
+def next_(session: CliSession, name: Name, limit: Limit = 10) -> None:
     """Show a schedule's upcoming run times, in UTC and in its own time zone.
 
     Example: redrive schedule next report --limit 3
@@ -137,11 +137,10 @@ def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
         session.out.table(["DUE"], [[at] for at, _ in rows])
     else:
         session.out.table(["DUE", str(zone)], rows)
-    return 0
 
 
 @operation_command("schedule run", Schedules.run, settings=("tenant",))
-def run(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
+def run(session: CliSession, name: Name, options: dict[str, Any]) -> None:
     """Trigger one run of a schedule, even if it is paused.
 
     A worker starts the run within seconds, or after the previous run if runs may not overlap. With --at, the command is
@@ -151,22 +150,17 @@ def run(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     Example: redrive schedule run report --at 2026-08-21T02:00Z
     """
     occurrence = _service_for(session, name).run(name, **options, actor=session.actor)
-    if not session.out.is_table:
-        session.out.document(occurrence.as_dict())
-    elif occurrence.delivery is None:
-        session.out.line(f"{name} will run for {format_utc(occurrence.due_at)}")
-    else:
-        session.out.line(
-            f"{name} has run for {format_utc(occurrence.due_at)}: "
-            f"{occurrence.delivery} ({occurrence.disposition or 'purged'})"
-        )
-    return 0
+    due_time = format_utc(occurrence.due_at)
+    text = f"{name} will run for {due_time}"
+    if occurrence.delivery is not None:
+        text = f"{name} has run for {due_time}: {occurrence.delivery} ({occurrence.disposition or 'purged'})"
+    session.out.result(text, occurrence.as_dict())
 
 
 @operation_command(
     "schedule backfill", Schedules.backfill, flags={"since": "--from", "until": "--to"}, settings=("tenant",)
 )
-def backfill(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
+def backfill(session: CliSession, name: Name, options: dict[str, Any]) -> None:
     """Run a schedule for the due times that it missed in a past period, oldest first.
 
     A tenant's schedule (--tenant) stops with exit code 6 at a run that would have to wait. Repeat the command later.
@@ -177,11 +171,7 @@ def backfill(session: CliSession, name: Name, options: dict[str, Any]) -> int | 
         run_count = _schedules(session).backfill(name, **options, actor=session.actor)
     else:
         run_count = _backfill_tenant(session, view, **options)
-    if session.out.is_table:
-        session.out.line(f"{plural(run_count, 'run')} of {name} requested")
-    else:
-        session.out.document({"schedule": name, "requested": run_count})
-    return 0
+    session.out.result((f"{plural(run_count, 'run')} of {name} requested"), {"schedule": name, "requested": run_count})
 
 
 def _backfill_tenant(
@@ -203,27 +193,25 @@ def _backfill_tenant(
 
 
 @operation_command("schedule pause", Schedules.pause, settings=("tenant",))
-def pause(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
+def pause(session: CliSession, name: Name, options: dict[str, Any]) -> None:
     """Pause a schedule. A run in progress is allowed to finish.
 
     Example: redrive schedule pause report --reason maintenance
     """
     _print_state(session, _service_for(session, name).pause(name, **options, actor=session.actor))
-    return 0
 
 
 @operation_command("schedule resume", Schedules.resume, settings=("tenant",))
-def resume(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
+def resume(session: CliSession, name: Name, options: dict[str, Any]) -> None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill.
 
     Example: redrive schedule resume report
     """
     _print_state(session, _service_for(session, name).resume(name, **options, actor=session.actor))
-    return 0
 
 
 @operation_command("schedule remove", Schedules.remove, settings=("tenant",))
-def remove(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
+def remove(session: CliSession, name: Name, options: dict[str, Any]) -> None:
     """Remove a schedule that the application no longer defines. Its history and deliveries are kept.
 
     With --tenant, this deletes that tenant's schedule.
@@ -233,15 +221,11 @@ def remove(session: CliSession, name: Name, options: dict[str, Any]) -> int | No
     is_declared = _find_tenant_schedule(session, name) is None
     delete = _schedules(session).remove if is_declared else session.backend().tenant_schedules.delete
     removed = delete(name, **options, actor=session.actor)
-    if session.out.is_table:
-        session.out.line(f"removed schedule {name}")
-    else:
-        session.out.document(removed.as_dict())
-    return 0
+    session.out.result((f"removed schedule {name}"), removed.as_dict())
 
 
 @operation_command("schedule history", Schedules.history, without=("before",), settings=("tenant",))
-def history(session: CliSession, name: Name, options: dict[str, Any], limit: Limit = 20) -> int | None:
+def history(session: CliSession, name: Name, options: dict[str, Any], limit: Limit = 20) -> None:
     """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it.
 
     Example: redrive schedule history report --limit 5
@@ -249,20 +233,18 @@ def history(session: CliSession, name: Name, options: dict[str, Any], limit: Lim
     occurrences = _service_for(session, name).history(name, **options, limit=limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in occurrences)
-        return 0
+        return
     rows: list[list[Cell]] = [
         [format_utc(view.due_at), view.decision, _outcome_cell(session, view), view.delivery or "-", view.actor or "-"]
         for view in occurrences
     ]
     session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "REQUESTED BY"], rows)
-    return 0
 
 
 def _print_state(session: CliSession, view: ScheduleView | TenantScheduleView) -> None:
-    if session.out.is_table:
-        session.out.line(f"{view.name}: {_state_text(view, session.now())}; next {format_utc(view.next_at)}")
-    else:
-        session.out.document(view.as_dict())
+    session.out.result(
+        (f"{view.name}: {_state_text(view, session.now())}; next {format_utc(view.next_at)}"), view.as_dict()
+    )
 
 
 def _outcome_cell(session: CliSession, view: OccurrenceView) -> Cell:

@@ -33,7 +33,7 @@ def set_(
     schema: Annotated[str, typer.Argument(help="JSON Schema, @FILE, or - for stdin", metavar="SCHEMA")],
     reason: OptionalReason = None,
     version: SchemaVersion = None,
-) -> int | None:
+) -> None:
     """Set or replace the JSON Schema of an event type, or of one of its versions.
 
     A delivery whose payload fails validation is dead-lettered as payload_invalid instead of being sent.
@@ -42,15 +42,14 @@ def set_(
     """
     text = decode_text(read_payload(schema, MAX_SCHEMA_BYTES, "schema", None), "the schema", "schema")
     session.backend().destinations.set_schema(event_type, text, actor=session.actor, reason=reason, version=version)
-    if session.out.is_table:
-        session.out.line(f"payloads of {schema_name(event_type, version)} must satisfy the schema from now on")
-    else:
-        session.out.document(_record(event_type, version, json.loads(text)))
-    return 0
+    session.out.result(
+        (f"payloads of {schema_name(event_type, version)} must satisfy the schema from now on"),
+        _record(event_type, version, json.loads(text)),
+    )
 
 
 @command("destination schema list")
-def list_(session: CliSession) -> int | None:
+def list_(session: CliSession) -> None:
     """List the event types and versions that have a schema.
 
     Example: redrive destination schema list
@@ -61,22 +60,21 @@ def list_(session: CliSession) -> int | None:
     records.sort(key=lambda record: (record["event_type"], record.get("version", 0)))
     if not session.out.is_table:
         session.out.records(records)
-        return 0
+        return
     if not records:
         session.out.note("no event type has a schema: payloads are sent as they are published")
-        return 0
+        return
     rows = [
         (schema_name(record["event_type"], record.get("version")), json.dumps(record["schema"])[:200])
         for record in records
     ]
     session.out.table(("EVENT TYPE", "SCHEMA"), rows)
-    return 0
 
 
 @command("destination schema remove", settings=("actor",), changes=True)
 def remove(
     session: CliSession, event_type: EventType, reason: OptionalReason = None, version: SchemaVersion = None
-) -> int | None:
+) -> None:
     """Remove the schema of an event type, or of one of its versions.
 
     Example: redrive destination schema remove order.paid --reason retired
@@ -89,11 +87,10 @@ def remove(
         hint = did_you_mean(name, names, "see: redrive destination schema list")
         raise NotFound(f"event type {name!r} has no schema", param="event_type", hint=hint)
     destinations.set_schema(event_type, None, actor=session.actor, reason=reason, version=version)
-    if session.out.is_table:
-        session.out.line(f"payloads of {name} are no longer checked" + ("" if version is None else " separately"))
-    else:
-        session.out.document(_record(event_type, version, None))
-    return 0
+    session.out.result(
+        (f"payloads of {name} are no longer checked" + ("" if version is None else " separately")),
+        _record(event_type, version, None),
+    )
 
 
 def _record(event_type: str, version: int | None, schema: object) -> dict[str, Any]:

@@ -79,9 +79,7 @@ _MAX_CHECK_WIDTH = 40
 
 
 @command("init", changes=True)
-def init(
-    session: CliSession, allow_published: AllowPublished = False, force_services: ForceServices = False
-) -> int | None:
+def init(session: CliSession, allow_published: AllowPublished = False, force_services: ForceServices = False) -> None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
@@ -125,7 +123,7 @@ def init(
                 "config_written": options.file if has_recorded else FILE if wrote_config else None,
             }
         )
-        return 0
+        return
     location = path or opening.redact_url(app.url)
     if created:
         session.out.line(f"created ledger {location} for environment {app.environment!r}")
@@ -150,7 +148,6 @@ def init(
     _note_pending_migrations(session, pending_migrations)
     if created and not changed_services:
         _suggest_first_steps(session)
-    return 0
 
 
 def _declared_services(app: Redrive) -> DeclaredServices | None:
@@ -198,7 +195,7 @@ def migrate(
     force: Force = False,
     allow_published: AllowPublished = False,
     for_subscriber: ForSubscriber = False,
-) -> int | None:
+) -> None:
     """Upgrade the ledger's schema to this version of redrive.
 
     Idempotent, and safe while workers and the application run. If it is interrupted, run it again. Migrations that
@@ -222,7 +219,7 @@ def migrate(
             session.out.note("-- nothing is pending" if not text else "-- nothing was changed")
         else:
             session.out.document({"pending": bool(text), "sql": text})
-        return 0
+        return
     opening.pending_migrations(app.url)  # Fail if the ledger is missing, instead of creating it.
     if current_dry_run() is not None:
         _describe_migrations(app.url, app.environment, finish=finish, force=force, allow_published=allow_published)
@@ -240,7 +237,7 @@ def migrate(
                 "pending": [migration.label for migration in pending_migrations],
             }
         )
-        return 0
+        return
     if applied_labels:
         session.out.line(f"applied {plural(len(applied_labels), 'migration')}: {', '.join(applied_labels)}")
     else:
@@ -248,7 +245,6 @@ def migrate(
             "nothing was changed" if pending_migrations else "the ledger is up to date; nothing was changed"
         )
     _note_pending_migrations(session, pending_migrations)
-    return 0
 
 
 def _is_new_project(session: CliSession) -> bool:
@@ -292,7 +288,7 @@ def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMig
 
 
 @command("check", settings=("retention", "mechanism"))
-def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
+def check(session: CliSession, test_alert: TestAlert = False) -> int:
     """Check the installation, and its readiness for production.
 
     Checks the ledger's connection, schema, settings, size, clock and privileges, and the configured queues. Unless the
@@ -424,7 +420,7 @@ def _check_proxy(session: CliSession) -> list[CheckResult]:
 
 
 @command("config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])
-def config(session: CliSession) -> int | None:
+def config(session: CliSession) -> None:
     """Show every setting with its value and source.
 
     The password in the ledger URL is hidden.
@@ -444,7 +440,7 @@ def config(session: CliSession) -> int | None:
     if not session.out.is_table:
         settings_json = {name: {"value": _to_json_value(value), "origin": origin} for name, value, origin in items}
         session.out.document({"profile": session.profile, "settings": settings_json})
-        return 0
+        return
     thread_slots = worker._for_threads().slots
     remark = "" if thread_slots == worker.slots else f"; {thread_slots} with handlers that are not async"
     rows = [
@@ -452,7 +448,6 @@ def config(session: CliSession) -> int | None:
         for name, value, origin in items
     ]
     session.out.table(("SETTING", "VALUE", "FROM"), rows)
-    return 0
 
 
 def _to_json_value(value: Any) -> Any:
@@ -472,7 +467,7 @@ def _format_setting(name: str, value: Any) -> str:
 
 
 @command("config version")
-def version(session: CliSession) -> int | None:
+def version(session: CliSession) -> None:
     """Show the versions of redrive, Python and the database driver.
 
     Also warns if the SQLite version has a known defect.
@@ -495,14 +490,13 @@ def version(session: CliSession) -> int | None:
     }
     if not session.out.is_table:
         session.out.document(versions)
-        return 0
+        return
     driver_text = f"SQLite {versions['sqlite']}"
     if uses_postgres:
         driver_text = "no psycopg" if psycopg is None else f"psycopg {psycopg}, libpq {libpq}"
     session.out.line(f"redrive {__version__} (Python {versions['python']}, {driver_text})")
     if versions["sqlite_defect"] is not None and not uses_postgres:
         session.out.note(str(versions["sqlite_defect"]))
-    return 0
 
 
 def _driver_versions() -> tuple[str | None, str | None]:

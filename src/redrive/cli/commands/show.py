@@ -1,8 +1,8 @@
 """``show``: show the object that an ID refers to."""
 
 import json
-from collections.abc import Callable
-from typing import Annotated, cast
+from collections.abc import Callable, Mapping
+from typing import Annotated, Final, cast
 
 import typer
 
@@ -38,7 +38,7 @@ def show(
     payload: Payload = False,
     result: Result = False,
     metadata: Metadata = False,
-) -> int | None:
+) -> None:
     """Show a delivery, event, batch, replay, destination or sweep, with its history.
 
     The ID of an attempt (att_) or a generation (gen_) shows its delivery, if that is among the newest 10,000. JSON
@@ -53,46 +53,40 @@ def show(
         if kind != "dlv" or payload or result or only_timeline:
             raise InvalidInput("--metadata requires a delivery ID (dlv_...) and no other option", param="metadata")
         session.out.raw(json.dumps(session.operations.metadata(subject, actor=session.actor)))
-        return 0
-    if payload or result:
+    elif payload or result:
         if kind != "dlv":
             flag = "payload" if payload else "result"
             raise InvalidInput(f"--{flag} requires a delivery ID (dlv_...)", param=flag)
-        return delivery.show(session, subject, payload, result)
-    if kind in ("tok", "flr", "bch", "sweep"):
+        if payload and result:
+            raise InvalidInput("--payload and --result cannot be used together", param="result")
+        (delivery.print_payload if payload else delivery.print_result)(session, subject)
+    elif kind in _WITHOUT_TIMELINE:
         if only_timeline:
             hint = "for its changes, run: redrive ledger audit list --text ID"
             raise InvalidInput("this ID has no timeline", param="timeline", hint=hint)
-        if kind == "bch":
-            return show_batch(session, subject)
-        if kind == "flr":
-            return failures.failures(session, {}, subject)
-        return _show_token(session, subject) if kind == "tok" else sweep.show(session, subject)
-    if only_timeline or kind == "evt":
-        return timeline(session, subject)
-    if kind == "dlv":
-        return _show_delivery(session, subject)
-    show_state: Callable[[CliSession, str], int | None] = plan.show if kind == "rdr" else destination.show
-    show_state(session, subject)
-    if session.out.is_table:
-        session.out.line("")
+        _WITHOUT_TIMELINE[kind](session, subject)
+    elif only_timeline or kind == "evt":
         timeline(session, subject)
-    return 0
+    elif kind == "dlv":
+        delivery.show(session, subject)
+    else:
+        (plan.show if kind == "rdr" else destination.show)(session, subject)
+        if session.out.is_table:
+            session.out.line("")
+            timeline(session, subject)
 
 
-def _show_delivery(session: CliSession, delivery_id: str) -> int | None:
-    if not session.out.is_table:
-        return delivery.show(session, delivery_id)
-    timeline(session, delivery_id)
-    session.out.line("")
-    delivery.print_details(session, session.operations.show(delivery_id))
-    return 0
-
-
-def _show_token(session: CliSession, token_id: str) -> int:
+def _show_token(session: CliSession, token_id: str) -> None:
     view = session.backend().show(token_id, actor=session.actor)
     if session.out.is_table:
         token.print_tokens(session, [view])
     else:
         session.out.document(view.as_dict())
-    return 0
+
+
+_WITHOUT_TIMELINE: Final[Mapping[str, Callable[[CliSession, str], None]]] = {
+    "tok": _show_token,
+    "flr": failures.show,
+    "bch": show_batch,
+    "sweep": sweep.show,
+}

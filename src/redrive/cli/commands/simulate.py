@@ -38,7 +38,7 @@ def simulate(
     fleet: Fleet = "both",
     list_scenarios: List = False,
     print_source: Print = False,
-) -> int | None:
+) -> None:
     """Compare retry policies on a simulated workload.
 
     Runs the real retry, rate limit and circuit breaker rules in virtual time. It needs no ledger and sends nothing. To
@@ -62,7 +62,6 @@ def simulate(
         output.raw(load(scenario).source)
     else:
         output.document({"scenario": scenario, "toml": load(scenario).source})
-    return 0
 
 
 def _list_scenarios(output: Output) -> None:

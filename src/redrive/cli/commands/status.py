@@ -1,7 +1,7 @@
 """``status``: summarize the health of the ledger."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Annotated, Any
 
 import typer
@@ -14,7 +14,6 @@ from redrive.cli.explain import (
 )
 from redrive.cli.health_output import blocker_rows, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
-from redrive.cli.pending_replays import all_replays
 from redrive.cli.session import CliSession
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
@@ -29,6 +28,7 @@ from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.status import MAX_DISABLED, StatusView
 lazy from redrive.cli.commands.replay_output import format_replay
 lazy from redrive.cli.commands.worker import next_due
+lazy from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.operations.deliveries.records import RetentionResponse
 lazy from redrive.runtime.internals import AppInternals
 
@@ -45,13 +45,14 @@ Fail = Annotated[
 ]
 _LISTED_FAILURES = 20
 _LISTED_POLICIES = 5
+_REPLAY_PAGE_SIZE = 500
 _RECENT_PURGE_US = 8 * DAY
 """Allows for a weekly schedule."""
 _STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
 @command("status", settings=("retention",), ledger_wide=True)
-def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | None:
+def status(session: CliSession, due: Due = False, fail: Fail = False) -> int:
     """Show overall health, delivery counts, queues and workers.
 
     The first line names the most serious problem and suggests a next step. Blockers and current failures are listed
@@ -212,8 +213,8 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
-    if replays := [replay for replay in all_replays(session) if not replay.standing(view.now_at).is_final]:
-        facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
+    replays = (replay for replay in _all_replays(session) if not replay.standing(view.now_at).is_final)
+    facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
     for destination in view.disabled:
         if destination.by_customer:
             continue
@@ -243,3 +244,13 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     if rejected:
         facts.append(("rejected", ", ".join(f"{code} {count:,}" for code, count in rejected.items())))
     return facts
+
+
+def _all_replays(session: CliSession) -> Iterator[ReplayView]:
+    """Yield every replay, newest first. A slow or halted replay can be older than any number of finished ones."""
+    plans = session.backend().plans
+    page = plans.list(limit=_REPLAY_PAGE_SIZE)
+    yield from page
+    while len(page) == _REPLAY_PAGE_SIZE:
+        page = plans.list(after=page[-1].id, limit=_REPLAY_PAGE_SIZE)
+        yield from page

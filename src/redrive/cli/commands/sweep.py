@@ -68,7 +68,7 @@ def plan(
     explain: Annotated[
         bool, typer.Option("--explain", help="Show the database's query plan instead of row counts")
     ] = False,
-) -> int | None:
+) -> None:
     """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing.
 
     Example: redrive sweep plan notes
@@ -76,12 +76,12 @@ def plan(
     if explain:
         lines = session.app(handlers=True).sweeps.explain(policy, **options)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
-        return 0
+        return
     impact = _sweeps(session).impact(policy, **options)
     tenant_counts = _of_selected_tenant(session, _sweeps(session).plan(policy, **options))
     if not session.out.is_table:
         session.out.records((due.as_dict() for due in tenant_counts), {"impact": impact.as_dict()})
-        return 0
+        return
     tenants, removable, held = 0, 0, 0
     largest: list[tuple[int, str, TenantBacklog]] = []
     for due in tenant_counts:
@@ -110,11 +110,10 @@ def plan(
     elif removable and session.selected_tenant is None:
         at_option = f" --at {options['at'].isoformat().replace('+00:00', 'Z')}" if "at" in options else ""
         session.out.note(f"to start the sweep, run: redrive sweep run {impact.policy}{at_option}")
-    return 0
 
 
 @operation_command("sweep run", Sweeps.run)
-def run(session: CliSession, policy: Policy, options: dict[str, Any], no_counts: NoCounts = False) -> int | None:
+def run(session: CliSession, policy: Policy, options: dict[str, Any], no_counts: NoCounts = False) -> int:
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
     Exits with 5 if the sweep would delete so many rows that it waits for confirmation.
@@ -171,28 +170,23 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
 
 
 @operation_command("sweep confirm", Sweeps.confirm)
-def confirm(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
+def confirm(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: UnusedYes = False) -> None:
     """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log.
 
     Example: redrive sweep confirm notes:2026-08-21T02:00Z --reason reviewed
     """
     _refuse_other_tenants(session, sweep.partition(":")[0])
     _print_summary(session, _sweeps(session).confirm(sweep, **options, actor=session.actor))
-    return 0
 
 
 @command("sweep forecast")
-def forecast(session: CliSession, policy: Policy) -> int | None:
+def forecast(session: CliSession, policy: Policy) -> None:
     """Estimate the duration of a policy's next sweep, and whether it fits the schedule.
 
     Example: redrive sweep forecast notes
     """
     estimate = _sweeps(session).forecast(policy)
-    if session.out.is_table:
-        session.out.line(_forecast_text(estimate))
-    else:
-        session.out.document({**estimate.as_dict(), "too_long": estimate.too_long})
-    return 0
+    session.out.result((_forecast_text(estimate)), {**estimate.as_dict(), "too_long": estimate.too_long})
 
 
 @command("sweep list")
@@ -202,7 +196,7 @@ def list_(
     limit: Annotated[
         int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")
     ] = 20,
-) -> int | None:
+) -> None:
     """List sweeps, the latest first.
 
     Example: redrive sweep list notes
@@ -210,7 +204,7 @@ def list_(
     sweeps = _sweeps(session).latest(policy, limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in sweeps)
-        return 0
+        return
     rows: list[list[Cell]] = [
         [
             view.id,
@@ -223,15 +217,14 @@ def list_(
     ]
     headers = ["SWEEP", "STATE", "PARTITIONS", "DELETED", "HELD"]
     session.out.table(headers, rows, right=headers[2:])
-    return 0
 
 
-def show(session: CliSession, sweep: str) -> int | None:
+def show(session: CliSession, sweep: str) -> None:
     """Show a sweep's cutoff and progress."""
     view = _sweeps(session).show(sweep)
     if not session.out.is_table:
         session.out.document(view.as_dict())
-        return 0
+        return
     kept_text = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
     if not view.has_final_counts:
         kept_text = f"for the other counts, run: redrive sweep report {view.id}"
@@ -250,7 +243,6 @@ def show(session: CliSession, sweep: str) -> int | None:
     _print_problem(session, view)
     if view.cancelled_at is not None:
         _print_cancellation(session, view)
-    return 0
 
 
 @command("sweep report")
@@ -260,7 +252,7 @@ def report(
     html: Annotated[
         Path | None, typer.Option("--html", help="Write the report to this HTML file", metavar="FILE")
     ] = None,
-) -> int | None:
+) -> None:
     """Show a sweep's results for each tenant.
 
     Example: redrive sweep report notes:2026-08-21T02:00Z --html report.html
@@ -277,12 +269,12 @@ def report(
         except OSError as exc:
             raise InvalidInput(f"{html} cannot be written: {exc.strerror}", param="html") from None
         session.out.note(f"wrote {html}")
-        return 0
+        return
     results = list(tenants if view.policy == OWN_RETENTION else _of_selected_tenant(session, tenants))
     view = view.with_counts(results)
     if not session.out.is_table:
         session.out.document({**view.as_dict(), "tenants": [result.as_dict() for result in results]})
-        return 0
+        return
     rows: list[list[Cell]] = [
         [
             result.tenant,
@@ -303,11 +295,10 @@ def report(
     _print_summary(session, view, is_counted=True)
     duration_text = "in progress" if view.duration_us is None else f"took {format_span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {duration_text}")
-    return 0
 
 
 @command("sweep verify")
-def verify(session: CliSession, sweep: Sweep) -> int | None:
+def verify(session: CliSession, sweep: Sweep) -> int:
     """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes.
 
     Example: redrive sweep verify notes:2026-08-21T02:00Z
@@ -326,18 +317,17 @@ def verify(session: CliSession, sweep: Sweep) -> int | None:
 
 
 @operation_command("sweep cancel", Sweeps.cancel)
-def cancel(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
+def cancel(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> None:
     """Cancel a sweep. It deletes nothing after this command returns.
 
     Example: redrive sweep cancel notes:2026-08-21T02:00Z --reason 'wrong period'
     """
     describe_change(f"cancel sweep {sweep}")
     _print_summary(session, _sweeps(session).cancel(sweep, **options, actor=session.actor))
-    return 0
 
 
 @operation_command("sweep resume", Sweeps.resume)
-def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
+def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int:
     """Resume a sweep that was cancelled, or interrupted while starting.
 
     Example: redrive sweep resume notes:2026-08-21T02:00Z
@@ -350,7 +340,7 @@ def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | 
 
 
 @operation_command("sweep extend", Sweeps.extend)
-def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, Any]) -> int | None:
+def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, Any]) -> None:
     """Extend the undo period of a sweep's archived rows. Never shortens it.
 
     Example: redrive sweep extend notes:2026-08-21T02:00Z --until 2027-06-01T00:00Z --reason "under review"
@@ -362,7 +352,6 @@ def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, A
     _print_summary(session, view)
     if view.ended_at is None and view.cancelled_at is None:
         session.out.warn("the sweep is unfinished; repeat this command for the rows that it archives from now on")
-    return 0
 
 
 def _print_summary(session: CliSession, view: SweepView, *, is_counted: bool = False) -> None:

@@ -28,7 +28,7 @@ _LITERALS = {"true": True, "false": False, "null": None}
 
 
 @operation_command("sweep restore", Sweeps.restore, Sweeps.preview_restore, flags=_RESTORE_FLAGS)
-def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes = False) -> int | None:
+def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes = False) -> int:
     """Put back the rows that a sweep archived. Without --reason, only shows a preview.
 
     Exits with 5 if conflicts keep some records in the archive. Safe to repeat.
@@ -60,7 +60,7 @@ def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes
 
 
 @operation_command("sweep export", Sweeps.export, settings=("actor",))
-def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
+def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> None:
     """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log.
 
     Example: redrive sweep export notes:2026-08-21T02:00Z --tenant acme --reason 'request 4711'
@@ -72,7 +72,6 @@ def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | 
             session.out.raw(json.dumps(row))
     else:
         session.out.records(rows)
-    return 0
 
 
 @operation_command("sweep move-tenant", Sweeps.move_tenant, flags={"policies": "--policy"})
@@ -81,7 +80,7 @@ def move_tenant(
     old: Annotated[str, typer.Argument(help="Key that the tenant had in the swept tables", metavar="OLD")],
     new: Annotated[str, typer.Argument(help="Its new key, or the tenant that it was merged into", metavar="NEW")],
     options: dict[str, Any],
-) -> int | None:
+) -> None:
     """Record in the archives that a tenant was renamed or merged. Run it once your own change has committed.
 
     The archived rows then belong to NEW, and the holds and pauses under both keys apply to them.
@@ -95,7 +94,6 @@ def move_tenant(
         session.out.line(f"moved {plural(sum(report.records.values()), 'archived record')} from tenant {old} to {new}")
     else:
         session.out.warn(f"nothing was moved, because tenant {old} has no archived records")
-    return 0
 
 
 @contextmanager

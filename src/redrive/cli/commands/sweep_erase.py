@@ -27,7 +27,7 @@ def erase(
     ],
     options: dict[str, Any],
     yes: Yes = False,
-) -> int | None:
+) -> int:
     """Delete a tenant's or a person's archived rows permanently. Without --reason, only shows a preview.
 
     Exits with 5 if a legal hold, a reference, an ambiguous tenant name or an error keeps some records. Safe to repeat.

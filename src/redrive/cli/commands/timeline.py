@@ -11,21 +11,22 @@ _MAX_SHOWN: Final = 5
 """Maximum number of an event's deliveries whose current state is explained."""
 
 
-def timeline(session: CliSession, subject: str) -> int | None:
+def timeline(session: CliSession, subject: str) -> None:
     """Show the history of a delivery, event, destination or replay.
 
     Entries are listed oldest first.
     """
     subject = subject.strip()
     if subject.startswith("dlv_"):
-        return delivery.timeline(session, subject)
+        delivery.timeline(session, subject)
+        return
     entries = session.backend().history.timeline(subject)
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
-        return 0
+        return
     if not entries and subject.startswith("evt_"):
         session.out.line("the event has no deliveries: none of its recipients subscribed, or retention deleted them")
-        return 0
+        return
     now = session.now()
     session.out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in entries])
     if subject.startswith("rdr_"):
@@ -53,4 +54,3 @@ def timeline(session: CliSession, subject: str) -> int | None:
             subject if session.selected_tenant is None else session.backend().destinations.get(subject).destination_id
         )
         session.out.note(f"to see whether its deliveries are blocked: redrive why {name}")
-    return 0

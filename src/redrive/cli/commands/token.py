@@ -27,7 +27,7 @@ def create(
             "--name", help="Name under which the token's actions are audited (default: your actor name)", metavar="NAME"
         ),
     ] = None,
-) -> int | None:
+) -> None:
     """Create an access token and print it.
 
     The token is shown only once, because the ledger stores only its hash.
@@ -45,15 +45,14 @@ def create(
     secret, view = session.app().tokens.create(name or session.settings.actor, **options, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"token": secret, **view.as_dict()})
-        return 0
+        return
     session.out.raw(secret)
     session.out.note(f"expires {format_time(view.expires_at, session.now())}")
     session.out.note(f"for {view.actor}, {Role.read(view.role).person}; revoke it: redrive token revoke {view.id}")
-    return 0
 
 
 @command("token list")
-def list_(session: CliSession) -> int | None:
+def list_(session: CliSession) -> None:
     """List all tokens, including expired and revoked ones, newest first.
 
     Example: redrive token list
@@ -61,12 +60,10 @@ def list_(session: CliSession) -> int | None:
     tokens = session.app().tokens.list()
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in tokens)
-        return 0
-    if not tokens:
+    elif not tokens:
         session.out.note("no tokens; create one with: redrive token create --role operator")
-        return 0
-    print_tokens(session, tokens)
-    return 0
+    else:
+        print_tokens(session, tokens)
 
 
 def print_tokens(session: CliSession, tokens: Sequence[TokenView]) -> None:
@@ -100,21 +97,17 @@ def revoke(
     session: CliSession,
     token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
     options: dict[str, Any],
-) -> int | None:
+) -> None:
     """Revoke a token and end its console sessions immediately.
 
     Example: redrive token revoke tok_01j9x6m2q8r4t7v0 --reason leaked
     """
     view = session.app().tokens.revoke(token, **options, actor=session.actor)
-    if not session.out.is_table:
-        session.out.document(view.as_dict())
-        return 0
-    session.out.line(f"revoked {view.id} of {view.actor}")
-    return 0
+    session.out.result((f"revoked {view.id} of {view.actor}"), view.as_dict())
 
 
 @operation_command("token revoke-sessions", Tokens.revoke_sessions)
-def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
+def revoke_sessions(session: CliSession, options: dict[str, Any]) -> None:
     """Revoke the sign-in links and end the sessions of a tenant or a user.
 
     Pass --tenant, --user or both. Without a tenant, the user is signed out of every tenant's portal and the console.
@@ -123,9 +116,6 @@ def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
     Example: redrive token revoke-sessions --tenant acme --user user-17 --reason "left the company"
     """
     revocation = session.backend().tokens.revoke_sessions(**options, actor=session.actor)
-    if not session.out.is_table:
-        session.out.document(revocation.as_dict())
-        return 0
     scope = "" if session.selected_tenant is None else f" in tenant {session.selected_tenant}"
-    session.out.line(f"revoked {plural(revocation.links, 'link')} and {plural(revocation.sessions, 'session')}{scope}")
-    return 0
+    counts = f"{plural(revocation.links, 'link')} and {plural(revocation.sessions, 'session')}"
+    session.out.result(f"revoked {counts}{scope}", revocation.as_dict())

@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.filters import destination_id
 from redrive.cli.output import Output, escape_controls
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
@@ -99,7 +98,7 @@ def tune(
     touch_cost: TouchCost = 0,
     save_scenario: ScenarioFile = None,
     html: HtmlFile = None,
-) -> int | None:
+) -> None:
     """Recommend the smallest retry budget that the ledger's history supports.
 
     The recommendation keeps every observed recovery, survives the outage given by --survive, and leaves max_age alone.
@@ -116,9 +115,8 @@ def tune(
     if html is not None:
         report.prepare(html)
     output, ledger, tenant = session.out, session.app().ledger, tenant or session.selected_tenant
-    filters = DeliveryFilter(
-        destination=destination_id(session, destination, tenant, handler), handler=handler, tenant=tenant
-    )
+    destination = destination and session.operations.naming.destination_key(destination, tenant=tenant, handler=handler)
+    filters = DeliveryFilter(destination=destination, handler=handler, tenant=tenant)
     selection = HistoryFilter(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
     with output.progress("reading deliveries") as progress:
         histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))
@@ -140,7 +138,6 @@ def tune(
         _print_findings(output, findings)
     else:
         output.records(finding.as_dict() for finding in findings)
-    return 0
 
 
 def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> list[RetryHistory]:

@@ -19,7 +19,7 @@ Repair = Annotated[
 
 
 @command("ledger verify", settings=("actor",), changes=True)
-def verify(session: CliSession, repair_clock: Repair = False, reason: OptionalReason = None) -> int | None:
+def verify(session: CliSession, repair_clock: Repair = False, reason: OptionalReason = None) -> int:
     """Check that each delivery's state matches its history.
 
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.

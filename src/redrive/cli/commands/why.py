@@ -28,7 +28,7 @@ Target = Annotated[
 
 
 @operation_command("why", Insight.why)
-def why(session: CliSession, options: dict[str, Any], target: Target = None) -> int | None:
+def why(session: CliSession, options: dict[str, Any], target: Target = None) -> None:
     """Explain why deliveries are not running.
 
     Prints the main cause first, followed by any other causes.
@@ -43,7 +43,7 @@ def why(session: CliSession, options: dict[str, Any], target: Target = None) -> 
         explanation = session.backend().insight.why(target, **options)
     if not session.out.is_table:
         session.out.document(_to_document(explanation))
-        return 0
+        return
     output = session.out
     first, *others = _reason_lines(explanation)
     output.line(first, style="bold")
@@ -58,7 +58,6 @@ def why(session: CliSession, options: dict[str, Any], target: Target = None) -> 
         )
     if explanation.delivery is not None:
         output.note(f"full history: redrive show {explanation.delivery}")
-    return 0
 
 
 def _reason_lines(explanation: StatusExplanation) -> list[str]:
@@ -101,7 +100,7 @@ def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
 
 
 @operation_command("status stats", Insight.statistics, ledger_wide=True)
-def show_statistics(session: CliSession, options: dict[str, Any]) -> int | None:
+def show_statistics(session: CliSession, options: dict[str, Any]) -> None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
     Queue wait is the time from when a delivery is due until its attempt starts. Jain's fairness
@@ -112,7 +111,7 @@ def show_statistics(session: CliSession, options: dict[str, Any]) -> int | None:
     stats = session.backend().insight.statistics(**options)
     if not session.out.is_table:
         session.out.document(stats.as_dict())
-        return 0
+        return
     output = session.out
     output.print_fields(_stats_rows(stats))
     if stats.tenants:
@@ -134,7 +133,6 @@ def show_statistics(session: CliSession, options: dict[str, Any]) -> int | None:
         names = session.operations.destination_names()
         limit_rows = [_limit_usage_row(limit_stats, names) for limit_stats in stats.gates]
         output.table(("SCOPE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "CONCURRENCY USED"), limit_rows)
-    return 0
 
 
 def _stats_rows(stats: FleetStatistics) -> list[tuple[str, str]]:

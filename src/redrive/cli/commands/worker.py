@@ -89,7 +89,7 @@ ProbePipe = Annotated[int | None, typer.Option("--probe-pipe", hidden=True)]
 @command("up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))
 def up(
     session: CliSession, until_idle: UntilIdle = False, reload: Reload = False, reloader_pipe: ReloaderPipe = None
-) -> int | None:
+) -> int:
     """Run a worker and the web console in one process.
 
     Logs unsuccessful attempts to stderr and prints a summary on exit. Ctrl-C shuts down gracefully.
@@ -119,7 +119,7 @@ def worker(
     reload: Reload = False,
     reloader_pipe: ReloaderPipe = None,
     probe_pipe: ProbePipe = None,
-) -> int | None:
+) -> int:
     """Run workers, or list the running ones.
 
     SIGTERM or Ctrl-C starts a graceful shutdown, in which running attempts get the --drain time to finish. Only a
@@ -159,7 +159,7 @@ def worker(
     "worker relay",
     settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe"),
 )
-def relay(session: CliSession) -> int | None:
+def relay(session: CliSession) -> None:
     """Signal due work to a broker, so that workers can scale to zero.
 
     Keeps one ticket in the mechanism's queue for each worker that is needed. Also runs schedules, replays and lease
@@ -175,7 +175,6 @@ def relay(session: CliSession) -> int | None:
     )
     with _application_logs(session, app), _serve_probes(session) as probe_fd:
         run(AppInternals(app), probe_fd)
-    return 0
 
 
 def _serve_probes(
@@ -422,7 +421,7 @@ def _command_line(session: CliSession, *words: str, mode: Iterable[str] = (), om
 
 
 @command("worker list")
-def list_(session: CliSession) -> int | None:
+def list_(session: CliSession) -> None:
     """List the workers that have not shut down.
 
     A worker is silent after three missed heartbeats, and stale after two minutes without one.
@@ -432,10 +431,10 @@ def list_(session: CliSession) -> int | None:
     workers = session.operations.workers()
     if not session.out.is_table:
         session.out.records(worker.as_dict() for worker in workers)
-        return 0
+        return
     if not workers:
         session.out.note("no worker is running; start one: redrive worker")
-        return 0
+        return
     now = session.now()
     rows: list[tuple[Any, ...]] = [
         (
@@ -453,7 +452,6 @@ def list_(session: CliSession) -> int | None:
     ]
     headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES", "SLOTS")
     session.out.table(headers, rows, right=("LEASES",))
-    return 0
 
 
 def _format_pools(pools: tuple[str, ...]) -> str:

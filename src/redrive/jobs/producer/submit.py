@@ -80,7 +80,7 @@ class SubmitMixin(ReportsWrongTypes):
                 the running job's tenant, or outside a job to ``default``.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
-            delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
+            delay: Time until the job is due, such as ``15m``, up to ten years. A number is in seconds.
             at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
             priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
             policy: Changes to the handler's retry policy.
@@ -98,8 +98,7 @@ class SubmitMixin(ReportsWrongTypes):
             on_dead: ``block``, the default, stops the sequence if this job becomes a dead letter, until that is
                 replayed or discarded. ``continue`` lets later deliveries overtake it.
             pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
-            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
-                handler's.
+            timeout: Time limit per attempt, such as ``30s``. A number is in seconds. Defaults to the handler's.
             retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
                 handler's.
             metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
@@ -192,8 +191,8 @@ class SubmitMixin(ReportsWrongTypes):
                 one at a time, in the order accepted.
             on_dead: ``block``, the default, stops the sequence if a delivery becomes a dead letter, until that is
                 replayed or discarded. ``continue`` lets later deliveries overtake it.
-            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
-            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
+            delay: Time before the first attempt, such as ``15m``. A number is in seconds.
+            at: Earliest time of the first attempt, with a time zone. Cannot be combined with ``delay``.
             version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
             channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
                 the event only if it has one of them.
