@@ -66,7 +66,7 @@ def test_failing_handlers_beyond_the_listed_ones_are_alerted(
 
 
 def test_status_shows_an_unfinished_replay_behind_newer_ones(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.cli.pending_replays._PAGE_SIZE", 8)
+    monkeypatch.setattr("redrive.cli.commands.status._REPLAY_PAGE_SIZE", 8)
     with opened(tmp_path / "ledger.db") as harness:
         for n in range(21):
             harness.kill([REFUSED], harness.enqueue(f"k{n}").seq)
