@@ -100,7 +100,7 @@ class _CacheEntry:
 
     record: DestinationRecord | None
     """None if no destination has this ID."""
-    revision: int
+    revision: int | None
     """The version of the destination registry at which the record was last read."""
     compiled: CompiledDestination | None = None
 
@@ -119,7 +119,6 @@ class _RegistryState(NamedTuple):
 class _RegistryUpdate(NamedTuple):
     """The result of one read of the registry."""
 
-    revision: int
     state: _RegistryState
     records: dict[str, DestinationRecord | None]
 
@@ -269,10 +268,8 @@ class DestinationCache:
     async def _refresh(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
         with self._reading() as started_at:
             state = self._state
-            if self._has_all(destination_ids) and (
-                (revision := await self.ledger.lookup(destinations.revision)) == state.revision
-            ):
-                update = _RegistryUpdate(revision=revision, state=state, records={})
+            if self._has_all(destination_ids) and await self.ledger.lookup(destinations.revision) == state.revision:
+                update = _RegistryUpdate(state=state, records={})
             else:
                 update = await self.ledger.read(self._query(destination_ids))
         return self._apply(update, destination_ids, started_at)
@@ -310,9 +307,9 @@ class DestinationCache:
         for destination_id, record in update.records.items():
             entry = self._entries.get(destination_id)
             if entry is None or entry.record != record:
-                self._entries[destination_id] = _CacheEntry(record, update.revision)
+                self._entries[destination_id] = _CacheEntry(record, update.state.revision)
             else:
-                entry.revision = update.revision
+                entry.revision = update.state.revision
         entries = {destination_id: self._entries[destination_id] for destination_id in destination_ids}
         for destination_id in entries:
             self._entries.move_to_end(destination_id)
@@ -352,6 +349,4 @@ def _read_registry(
         state = state._replace(credential_scopes=dict(tx.rows(sql("destination_credentials"))))
     outdated = [destination_id for destination_id, read_at in revisions.items() if read_at != revision]
     records = read_records(tx, outdated)
-    return _RegistryUpdate(
-        revision, state, {destination_id: records.get(destination_id) for destination_id in outdated}
-    )
+    return _RegistryUpdate(state, {destination_id: records.get(destination_id) for destination_id in outdated})

@@ -10,9 +10,8 @@ By default, IPv6 is limited to global unicast (2000::/3) and the well-known NAT6
 
 import ipaddress
 import socket
-from bisect import bisect_right
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from redrive.errors import ConfigError, ForbiddenAddress
 from redrive.webhooks.url import ParsedUrl, looks_numeric
@@ -79,41 +78,14 @@ _EMBEDDING = {"ipv4_compatible", "ipv4_mapped", "ipv4_translated", "teredo", "6t
 _GLOBAL_UNICAST = "2000::/3"
 
 
-class _Ranges:
-    """Disjoint integer ranges for longest-prefix matching by binary search."""
-
-    __slots__ = ("_reasons", "_starts")
-
-    def __init__(self, networks: Iterable[tuple[IPNetwork, str | None]], bits: int, default_reason: str | None):
-        """Flatten networks into sorted address ranges, each with the reason code of its most specific network."""
-        ordered = sorted(networks, key=lambda item: item[0].prefixlen)
-        boundaries = {0}
-        for network, _ in ordered:
-            boundaries.update((int(network.network_address), int(network.broadcast_address) + 1))
-        boundaries.discard(1 << bits)
-        self._starts = sorted(boundaries)
-        self._reasons: list[str | None] = []
-        for start in self._starts:
-            reason = default_reason
-            for network, code in ordered:
-                if int(network.network_address) <= start <= int(network.broadcast_address):
-                    reason = code
-            self._reasons.append(reason)
-
-    def find(self, number: int) -> str | None:
-        return self._reasons[bisect_right(self._starts, number) - 1]
+def _most_specific_first(ranges: Iterable[tuple[str, str | None]]) -> list[tuple[IPNetwork, str | None]]:
+    networks = ((ipaddress.ip_network(text), reason) for text, reason in ranges)
+    return sorted(networks, key=lambda item: -item[0].prefixlen)
 
 
-_IPV4 = _Ranges(((ipaddress.IPv4Network(text), code) for text, code in DENIED_IPV4), 32, None)
-_IPV6 = _Ranges(
-    [
-        (ipaddress.IPv6Network(_GLOBAL_UNICAST), None),
-        *((ipaddress.IPv6Network(text), code) for text, code in DENIED_IPV6),
-        *((ipaddress.IPv6Network(text), None) for text in ALLOWED_IPV6),
-        (ipaddress.IPv6Network(NAT64), None),
-    ],
-    128,
-    NOT_UNICAST,
+_IPV4 = _most_specific_first([("0.0.0.0/0", None), *DENIED_IPV4])
+_IPV6 = _most_specific_first(
+    [("::/0", NOT_UNICAST), *DENIED_IPV6, *((text, None) for text in (_GLOBAL_UNICAST, *ALLOWED_IPV6, NAT64))]
 )
 _SERVICE_NETWORKS = tuple(
     ipaddress.ip_network(text)
@@ -141,11 +113,8 @@ class AddressPolicy:
     allowed_private: tuple[IPNetwork, ...] = ()
     allowed_ports: frozenset[int] = frozenset({443})
     allow_http: bool = False
-    _opened4: _Ranges = field(init=False, repr=False, compare=False)
-    _opened6: _Ranges = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        """Validate the settings, and build the IPv4 and IPv6 lookup tables of the allowed private networks."""
         for port in self.allowed_ports:
             if type(port) is not int or not 1 <= port <= 65535:
                 raise ConfigError("an allowed port must be 1 to 65535", param="allowed_ports")
@@ -156,9 +125,6 @@ class AddressPolicy:
                     param="allowed_private",
                     hint="for example 127.0.0.0/8",
                 )
-        for name, version, bits in (("_opened4", 4, 32), ("_opened6", 6, 128)):
-            networks = [(network, "open") for network in self.allowed_private if network.version == version]
-            object.__setattr__(self, name, _Ranges(networks, bits, None))
 
     @classmethod
     def build(
@@ -195,22 +161,16 @@ class AddressPolicy:
             if "%" in address:
                 return ZONE
             try:
-                family = socket.AF_INET6 if ":" in address else socket.AF_INET
-                number = int.from_bytes(socket.inet_pton(family, address), "big")
-            except OSError, ValueError:
+                address = ipaddress.ip_address(address)
+            except ValueError:
                 return NOT_AN_ADDRESS
-            is_ipv6 = family == socket.AF_INET6
-        elif isinstance(address, ipaddress.IPv4Address):
-            number, is_ipv6 = int(address), False
-        elif isinstance(address, ipaddress.IPv6Address):
-            if address.scope_id is not None:
-                return ZONE
-            number, is_ipv6 = int(address), True
-        else:
+        if not isinstance(address, IPAddress):
             return NOT_AN_ADDRESS
-        if is_ipv6:
-            return None if self._opened6.find(number) else _ipv6_block_reason(number)
-        return None if self._opened4.find(number) else _IPV4.find(number)
+        if isinstance(address, ipaddress.IPv6Address) and address.scope_id is not None:
+            return ZONE
+        if any(address in network for network in self.allowed_private):
+            return None
+        return _range_reason(address) if address.version == 4 else _ipv6_block_reason(address)
 
     def _check_target(self, target: ParsedUrl) -> None:
         """Check a URL without resolving it, and raise :class:`ForbiddenAddress` if it is blocked.
@@ -247,14 +207,25 @@ def is_port_allowed(policy: AddressPolicy, target: ParsedUrl) -> bool:
     return target.port in policy.allowed_ports or (policy.allow_http and target.scheme == "http" and target.port == 80)
 
 
-def _ipv6_block_reason(number: int) -> str | None:
+def _range_reason(address: IPAddress) -> str | None:
+    """Return the reason code of the most specific range that contains an address."""
+    return next(reason for network, reason in (_IPV4 if address.version == 4 else _IPV6) if address in network)
+
+
+def _embedded_reason(number: int) -> str | None:
+    """Return the reason code of the IPv4 address in the lowest 32 bits of a number."""
+    return _range_reason(ipaddress.IPv4Address(number & _LOW32))
+
+
+def _ipv6_block_reason(address: IPAddress) -> str | None:
+    number = int(address)
     if number >> 32 == _NAT64_HIGH:
-        ipv4_reason = _IPV4.find(number & _LOW32)
+        ipv4_reason = _embedded_reason(number)
         return None if ipv4_reason is None else f"nat64:{ipv4_reason}"
-    reason = _IPV6.find(number)
+    reason = _range_reason(address)
     if reason is None:
         if (number >> 32) & _LOW32 in _ISATAP:
-            ipv4_reason = _IPV4.find(number & _LOW32)
+            ipv4_reason = _embedded_reason(number)
             return None if ipv4_reason is None else f"isatap:{ipv4_reason}"
         return None
     if reason in _EMBEDDING:
@@ -265,7 +236,7 @@ def _ipv6_block_reason(number: int) -> str | None:
             embedded_ipv4 = ~number  # RFC 4380, 4: the client's address is stored inverted
         else:
             embedded_ipv4 = number
-        ipv4_reason = _IPV4.find(embedded_ipv4 & _LOW32)
+        ipv4_reason = _embedded_reason(embedded_ipv4)
         return reason if ipv4_reason is None else f"{reason}:{ipv4_reason}"
     return reason
 

@@ -5,7 +5,7 @@ import os
 import re
 import ssl
 import sys
-from collections import OrderedDict
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -32,29 +32,17 @@ NO_AUTHORITIES: Final = "no_authorities"
 _HASHED_CERT_NAME = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 """File names that OpenSSL looks for in a CA directory."""
 
-_Stamp = tuple[tuple[int, int, int] | None, ...]
-
 
 class TlsContexts:
-    """LRU cache of up to ``limit`` SSL contexts. A context is rebuilt when one of its files changes."""
+    """LRU cache of SSL contexts. A context is rebuilt when one of its files changes."""
 
-    def __init__(self, limit: int = 256) -> None:
-        self._limit = limit
-        self._contexts: OrderedDict[Tls, tuple[_Stamp, ssl.SSLContext]] = OrderedDict()
+    def __init__(self) -> None:
+        self._cached_context = lru_cache(maxsize=256)(lambda tls, stamps: _create_context(tls))
 
     def get(self, tls: Tls) -> ssl.SSLContext:
         """Return the context for ``tls``. Raises OSError if a file is unusable or there are no CA certificates."""
-        stamp = tuple(_file_stamp(path) for path in (tls.ca_file, tls.client_cert_file, tls.client_key_file))
-        cached = self._contexts.get(tls)
-        if cached is not None and cached[0] == stamp:
-            self._contexts.move_to_end(tls)
-            return cached[1]
-        context = _create_context(tls)
-        self._contexts[tls] = (stamp, context)
-        self._contexts.move_to_end(tls)
-        if len(self._contexts) > self._limit:
-            self._contexts.popitem(last=False)
-        return context
+        stamps = tuple(_file_stamp(path) for path in (tls.ca_file, tls.client_cert_file, tls.client_key_file))
+        return self._cached_context(tls, stamps)
 
 
 class NoAuthorities(OSError):
