@@ -97,7 +97,7 @@ def test_customer_cannot_reverse_an_operators_disable_whatever_its_reason(rig, e
 
 
 def test_reworded_disable_reasons_keep_their_meaning(rig, endpoint, monkeypatch):
-    monkeypatch.setattr("redrive.webhooks.destinations.GONE", "reworded")
+    monkeypatch.setattr("redrive.webhooks.switching.GONE", "reworded")
     monkeypatch.setattr("redrive.endpoints.service.DISABLED_MANUALLY", "reworded too")
     switching.disable_gone(rig.app.ledger, endpoint)
     assert disabled_reason(rig, endpoint) == "gone"

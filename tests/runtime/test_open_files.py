@@ -10,7 +10,7 @@ from tests.support.scripted_server import ReadRequest, ScriptedServer, Send
 PROGRAM = """
 import asyncio, os, resource, sys
 from redrive.runtime import handlers, open_files
-from redrive.webhooks.sender.request import HttpEndpoint
+from redrive.webhooks.sender.request import HttpEndpoint, RequestTemplate, Timeouts
 from redrive.worker.settings import WorkerSettings
 
 async def main(port, application_files, options):
@@ -21,7 +21,8 @@ async def main(port, application_files, options):
     async with handlers._open_sender(settings, open_files.webhook_slots(settings)) as sender:
         for _ in range(400):
             endpoint = HttpEndpoint("http", "127.0.0.1", port, guard=lambda address: None)  # each has its own pool
-            assert (await sender.send(build_request(endpoint, b"/", [], b"{}"))).status == 204
+            request = RequestTemplate(endpoint, b"/", [], [], Timeouts()).request([], b"{}")
+            assert (await sender.send(request)).status == 204
         print(sender.connections, len(os.listdir("/dev/fd")))
 
 asyncio.run(main(*eval(sys.argv[1])))
