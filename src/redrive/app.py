@@ -30,8 +30,9 @@ from redrive.runtime.app_state import AppState
 from redrive.runtime.diagnosis import DiagnoseMixin
 from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, sharing_engine
 from redrive.runtime.pools import selecting_pools
-from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
+from redrive.runtime.task_defaults import check_task_defaults
 from redrive.worker.context import Context
+from redrive.worker.jobs import TaskDefaults
 from redrive.worker.queues.url import DATABASE, check_mechanism
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.access.audit import Audit

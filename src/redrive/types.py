@@ -142,7 +142,6 @@ lazy from redrive.portal.access import ResolveTenant
 lazy from redrive.receiver.message import HasItems
 lazy from redrive.runtime.backlog import BurstResult
 lazy from redrive.runtime.sweep_handlers import CleanupPolicies
-lazy from redrive.runtime.task_defaults import TaskDefaults
 lazy from redrive.runtime.task_registry import TaskDecorator
 lazy from redrive.sweeps.archives.archive_report import ArchiveView
 lazy from redrive.sweeps.archives.requested_erasure import ArchiveErasureReport, ArchiveSelection, SweepErasure
@@ -198,7 +197,7 @@ lazy from redrive.webhooks.signature_formats import OutgoingWebhook
 lazy from redrive.webhooks.signing import Reason
 lazy from redrive.webhooks.stored_secrets import RekeyResult
 lazy from redrive.worker.context import Context
-lazy from redrive.worker.jobs import ConfirmFunction, HandlerOptions
+lazy from redrive.worker.jobs import ConfirmFunction, HandlerOptions, TaskDefaults
 lazy from redrive.worker.settings import WorkerSettings
 
 __all__ = [

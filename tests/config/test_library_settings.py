@@ -167,7 +167,7 @@ def test_sandbox_skips_the_configuration_and_restores_it() -> None:
     task = app.task(name="forward")(lambda: app.send("orders", "A-1").delivery_id)
 
     def configured() -> tuple[object, ...]:
-        stores = app._handlers["forward"]._store_error_message
+        stores = app._handlers["forward"].store_error_message
         return app.worker_settings.handlers, bool(app._configured_limits), list(app._declared_policies), stores
 
     assert configured() == (("other",), True, ["notes"], True)

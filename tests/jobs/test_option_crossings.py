@@ -18,7 +18,7 @@ from redrive.domain.outcome import DELIVERED
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.jobs.producer import batch_draft
 from redrive.ledger.lifecycle import close, expiry
-from redrive.runtime.job_ledger import JobLedger
+from redrive.runtime.job_control import LedgerJobControl
 from redrive.types import RetentionRules
 
 pytestmark = pytest.mark.slow
@@ -168,7 +168,7 @@ def test_job_cannot_retry_a_sensitive_job_forever_with_unchanged_corrections(rig
 
 def test_batch_waits_for_a_member_that_its_worker_wrongly_took_for_expired(rig, open_app, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(JobLedger, "expired", lambda self, lease: True)  # as if the worker's clock were ahead
+        patch.setattr(LedgerJobControl, "expired", lambda self, lease: True)  # as if the worker's clock were ahead
         hasty = open_app()
         hasty.handler("ping", expires="1h")(echo)
     hasty.run(burst=True)

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import statistics
 import threading
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -15,7 +16,7 @@ from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.close import completion_operation
 from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.round_robin import PostgresRotation
-from redrive.runtime.job_ledger import JobLedger
+from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.turn_keeper import TurnKeeper
 
 STEPS = 20
@@ -155,7 +156,7 @@ def test_idle_poll_requests_a_review_only_of_ordered_work(harness, app, review_r
 
 
 def test_outcome_in_the_handlers_transaction_requests_a_review(harness, app, review_requests):
-    ordered, jobs = start_first(harness, app), JobLedger(lambda: harness.ledger, lambda: 0.0)
+    ordered, jobs = start_first(harness, app), LedgerJobControl(SimpleNamespace(ledger=harness.ledger), lambda: 0.0)
     app.enqueue("job", key="plain")
     for lease, expected in ((claim(harness)[0], []), (ordered, [True])):
         assert not asyncio.run(jobs.was_closed(lease))

@@ -32,8 +32,6 @@ from redrive.operations.cancel import many
 from redrive.operations.dead_letters.selected import preview_selected
 from redrive.operations.replays.preview import Selection
 from redrive.runtime.internals import AppInternals
-from redrive.runtime.job_control import LedgerJobControl
-from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.job_process import _ChildLeaseGuard
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.settings import WorkerSettings
@@ -147,7 +145,7 @@ def test_heartbeat_does_not_extend_a_lost_lease(reissued: Reissued) -> None:
 @pytest.mark.promise("unknown-lease")
 def test_completing_in_the_handlers_transaction_is_refused_for_a_pre_restore_lease(reissued: Reissued) -> None:
     app, before = reissued.app, contents(reissued.app)
-    effects = JobLedger(lambda: app.ledger, lambda: 0.5)
+    effects = app._control
     for lease in reissued.stale:
         with transaction(app.url) as connection:
             assert effects.complete_in(connection, lease, DELIVERED) is not CompletionStatus.APPLIED
@@ -157,7 +155,7 @@ def test_completing_in_the_handlers_transaction_is_refused_for_a_pre_restore_lea
 
 @pytest.mark.promise("unknown-lease")
 def test_progress_of_a_lost_lease_is_not_stored(reissued: Reissued) -> None:
-    control = LedgerJobControl(reissued.app, {})
+    control = reissued.app._control
     for completed, lease in enumerate([reissued.running, *reissued.stale]):
         control.report_progress(lease, JobProgress(completed, None, ""))
     for lease in [reissued.running, *reissued.stale]:
@@ -169,7 +167,7 @@ def test_progress_of_a_lost_lease_is_not_stored(reissued: Reissued) -> None:
 def test_attempt_started_before_a_database_restore_ignores_cancellation_of_a_job_reusing_its_row_id(
     reissued: Reissued,
 ) -> None:
-    assert not any(map(LedgerJobControl(reissued.app, {}).cancel_requested, reissued.stale))
+    assert not any(map(reissued.app._control.cancel_requested, reissued.stale))
 
 
 @pytest.mark.promise("unknown-lease")

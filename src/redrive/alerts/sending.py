@@ -79,7 +79,7 @@ class NoticeTransport:
 
     async def _call(self, handler: JobHandler, lease: Lease) -> Outcome | None:
         threads = self._threads = self._threads or Threads(_CONCURRENCY, "redrive-alerts")
-        handler.decoders, handler._threads, handler._stopped = Decoders(), lambda: threads, lambda lease: False
+        handler.decoders, handler.threads, handler.obeys_pauses = Decoders(), lambda: threads, False
         return await handler.execute(lease._replace(handler=handler.name), _FixedLease())
 
 

@@ -63,7 +63,7 @@ class _JobReporter:
             except (Exception, SystemExit) as exc:
                 job = AppInternals(self.app).job_handlers[context.handler]
                 max_attempts = job.policy.max_attempts if job.is_interrupted(context, exc) else context.max_attempts
-                is_expected = isinstance(exc, (Signal, job.mapped_exceptions))
+                is_expected = isinstance(exc, (Signal, *job.outcomes))
                 if not is_expected and (self.report_retries or context.attempt >= max_attempts):
                     sentry_sdk.capture_exception(exc)
                 raise

@@ -1,18 +1,24 @@
-"""The services behind a running job's result, progress, checkpoints and cancellation check."""
+"""Ledger access for running jobs: results, progress, checkpoints, outcomes, and checks for reasons to stop."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable
 from functools import cached_property, partial
+from typing import Any
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.identity import to_text
+from redrive.domain.job_options import options_of
+from redrive.domain.outcome import Outcome
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
 from redrive.errors import RedriveError
 from redrive.jobs.producer.producer import Producer
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.worker.jobs import JobHandler
+from redrive.process.threads import to_daemon_thread
 from redrive.worker.progress import ProgressWriter
+lazy from redrive.ledger.lifecycle import close
+lazy from redrive.ledger.limits import limit_scopes
+lazy from redrive.ledger.tables.pools import expiry_time
 lazy from redrive.runtime import checkpoint_store
 
 _log = logging.getLogger("redrive.jobs")
@@ -21,9 +27,9 @@ _log = logging.getLogger("redrive.jobs")
 class LedgerJobControl:
     """Implements :class:`~redrive.worker.context.JobControl` with an application's ledger and size limit."""
 
-    def __init__(self, app: Producer, handlers: Mapping[str, JobHandler]) -> None:
+    def __init__(self, app: Producer, random: Callable[[], float]) -> None:
         self._app = app
-        self._handlers = handlers
+        self._random = random
         self._progress = ProgressWriter(lambda: app.ledger)
 
     @cached_property
@@ -33,7 +39,7 @@ class LedgerJobControl:
 
     def encode_result(self, lease: Lease, value: object) -> EncodedResult | None:
         """Encode a return value, or return None if there is nothing to store."""
-        job = self._handlers[lease.handler]
+        job = self._app._handlers[lease.handler]
         if value is None or not job.store_result:
             return None
         result = encode_result(value, self._app.max_payload_bytes, job.dump_result)
@@ -62,6 +68,48 @@ class LedgerJobControl:
     async def cancel_requested_async(self, lease: Lease) -> bool:
         """Run :meth:`cancel_requested` without blocking the event loop."""
         return await self._app.ledger.read(partial(_cancel_requested, lease))
+
+    def ledger_time(self) -> int:
+        """Estimate the ledger's time without a query."""
+        return self._app.ledger.estimate()
+
+    def complete_in(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
+        """Record an outcome in the handler's transaction. See :meth:`redrive.worker.context.Context.complete_in`."""
+        return self._app.ledger.run_in(connection, self._close_operation(lease, outcome))
+
+    async def complete_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
+        """Record an outcome in the handler's transaction on an async connection."""
+        return await self._app.ledger.run_in_async(connection, self._close_operation(lease, outcome))
+
+    async def was_closed(self, lease: Lease) -> bool:
+        """Return whether the attempt's outcome was committed. If so, ask for its lock or sequence to be passed on."""
+        ledger = self._app.ledger
+        rows = await ledger.read(lambda tx: tx.rows(sql("attempt_is_ordered"), lease_key(lease)))
+        if any(is_ordered for (is_ordered,) in rows):
+            if ledger.turn_reviews.has_subscribers:
+                ledger.turn_reviews.request()
+            else:
+                await to_daemon_thread(ledger.announce)
+        return bool(rows)
+
+    def stopped(self, lease: Lease) -> bool:
+        """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
+        ledger = self._app.ledger
+        scope_names = (lease.handler, lease.destination, lease.tenant, options_of(lease.options).pool)
+        scopes = ledger.read_sync(lambda tx: limit_scopes.scopes_for_delivery(tx, ledger.estimate(), *scope_names))
+        return any(scope.paused or scope.blocked_until_at is not None for scope in scopes)
+
+    def expired(self, lease: Lease) -> bool:
+        """Return whether a leased job has missed its ``expires``. Queries the ledger."""
+        ledger = self._app.ledger
+        expires_at = ledger.read_sync(lambda tx: expiry_time(tx, lease.seq))
+        return expires_at is not None and expires_at <= max(lease.started_at, ledger.estimate())
+
+    def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
+        """Return the transaction callback that records the outcome and duration of the leased attempt."""
+        ledger = self._app.ledger
+        duration_us = max(0, ledger.estimate() - lease.started_at)
+        return close.completion_operation(lease, outcome, self._random(), duration_us)
 
 
 def _cancel_requested(lease: Lease, tx: Tx) -> bool:

@@ -161,7 +161,7 @@ async def serve(
     for job in jobs.values():
         job.has_text_log = lambda: worker_has_text_log
         if main_thread is not None:
-            job._threads = lambda: main_thread
+            job.threads = lambda: main_thread
     if samples is None:  # only a forked child is given the socket itself
         samples = socket.socket(fileno=int(os.environ.pop(SAMPLES_FD)))
     start_thread(partial(serve_samples, samples, running, stopping), "redrive-samples")

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, timedelta, tzinfo
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
@@ -23,7 +23,7 @@ from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.pools import check_pool
 from redrive.domain.schedule import Schedule
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
-from redrive.domain.values import check_slug, duration_us
+from redrive.domain.values import check_slug
 from redrive.errors import ConfigError
 from redrive.jobs.producer.job_spec import scheduled_spec, with_schedule_lock
 from redrive.jobs.producer.producer import Producer
@@ -35,9 +35,8 @@ from redrive.ledger.tx import Tx
 from redrive.process.argument_types import require_type
 from redrive.process.running_job import running_job
 from redrive.runtime.job_control import LedgerJobControl
-from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.pools import with_selected_pools
-from redrive.runtime.task_defaults import policy_of_options, with_task_defaults
+from redrive.runtime.task_defaults import check_timeout, policy_of_options, with_task_defaults
 from redrive.worker import scopes
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async
 from redrive.worker.outcomes import check_outcomes
@@ -71,7 +70,6 @@ class HandlerRegistry(Producer):
         schedules: Mapping[str, Schedule] | Mapping[str, Any] | None,
         random: Callable[[], float] | None,
     ) -> None:
-        self._handlers: dict[str, JobHandler] = {}
         self._task_defaults: Mapping[str, Any] = {}
         self._explicit_message_handlers: set[str] = set()
         """Handlers whose own options or task defaults set ``store_error_message``, which overrides the setting."""
@@ -80,15 +78,14 @@ class HandlerRegistry(Producer):
         self._run_senders: dict[tuple[str, str], PrepareRuns] = {}
         """The functions with which another library sends a schedule's runs, by schedule and handler."""
         self._pool_aliases: Mapping[str, str] = {}
+        """The pool of each of another library's queues."""
         self._consumed_pools: tuple[str, ...] = ()
         """The pools of the queues that ``celery worker`` consumes without ``-Q``. Others may need special machines."""
-        """The pool of each of another library's queues."""
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
         super().__init__(
             ledger,
             environment=environment,
-            handlers=self._handlers,
             max_payload_bytes=max_payload_bytes,
             producer=producer,
             path=path,
@@ -107,8 +104,11 @@ class HandlerRegistry(Producer):
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         """Runs all pending jobs. Set only inside a test ``Sandbox``, which has no worker."""
         self._pool: Threads | None = None
-        self._control: LedgerJobControl | None = None
-        """The ledger access that running jobs use, for example to report progress. Created with the first handler."""
+
+    @cached_property
+    def _control(self) -> LedgerJobControl:
+        """The ledger access that running jobs use, for example to report progress."""
+        return LedgerJobControl(self, lambda: self._random())
 
     def _reset_after_fork(self) -> None:
         """Reset per-process state after a fork: the thread pool and the default random source."""
@@ -211,16 +211,12 @@ class HandlerRegistry(Producer):
             if not isinstance(value, bool):
                 raise ConfigError(f"{option} must be True or False, not {type(value).__name__}", param=option)
         outcome_map = check_outcomes(outcomes or {})
-        timeout_s = None if timeout is None else duration_us(timeout, "timeout") / 1e6
-        if timeout_s == 0:
-            raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
+        timeout_s = None if timeout is None else check_timeout(timeout)
         pool, priority = None if pool is None else check_pool(pool), check_priority(priority)
         retried = None if retry_on is None else check_retry_on(retry_on)
         callback = None if on_failure is None else callback_name(on_failure)
         expires_us = None if expires is None else check_expires_duration(expires)
         payload_decoders = Decoders(decoders)
-        self._control = self._control or LedgerJobControl(self, self._handlers)
-        job_ledger = JobLedger(lambda: self.ledger, lambda: self._random())
         if envelope_version not in payload_decoders.versions:
             raise ConfigError(
                 "this handler has no decoder for its envelope_version",
@@ -231,8 +227,8 @@ class HandlerRegistry(Producer):
         def register(function: F) -> F:
             check_function(function)
             self._handlers[name] = JobHandler(
-                name,
-                function,
+                name=name,
+                function=function,
                 policy=effective_policy,
                 timeout_s=timeout_s,
                 decoders=payload_decoders,
@@ -240,17 +236,13 @@ class HandlerRegistry(Producer):
                 outcomes=outcome_map,
                 confirm=confirm,
                 threads=self._threads,
-                close_in=job_ledger.complete_in,
-                close_in_async=job_ledger.complete_in_async,
-                was_closed=job_ledger.was_closed,
-                stopped=job_ledger.stopped,
                 idempotent=idempotent,
                 store_error_message=(
                     store_error_message if name in self._explicit_message_handlers else self._stores_error_messages
                 ),
                 store_result=store_result,
                 isolate=isolate,
-                sensitive=sensitive,
+                is_declared_sensitive=sensitive,
                 encrypt=self._encrypt,
                 control=self._control,
                 pool=pool,
@@ -259,8 +251,6 @@ class HandlerRegistry(Producer):
                 on_failure=callback,
                 peers=self._handlers,
                 expires_us=expires_us,
-                expired=job_ledger.expired,
-                ledger_time=lambda: self.ledger.estimate(),
             )
             return function
 
@@ -432,7 +422,7 @@ class HandlerRegistry(Producer):
     def _stores_error_messages(self, is_on: bool) -> None:
         self._store_error_message_setting = is_on
         for name in self._handlers.keys() - self._explicit_message_handlers:
-            self._handlers[name]._store_error_message = is_on
+            self._handlers[name].store_error_message = is_on
 
     def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
         """Lower the default slots to the size of the application's connection pool, if it is known."""

@@ -2,12 +2,9 @@
 
 import functools
 from collections.abc import Callable, Mapping
-from datetime import timedelta
-from typing import Any, Final, TypedDict, cast
+from typing import Any, Final, cast
 
-from redrive.domain.filters import NamedTask
 from redrive.domain.job_options import (
-    RetryOn,
     callback_name,
     check_expires_duration,
     check_priority,
@@ -15,34 +12,13 @@ from redrive.domain.job_options import (
 )
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import check_pool
-from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
+from redrive.worker.jobs import TaskDefaults
 from redrive.worker.outcomes import check_outcomes
 lazy from redrive.runtime.internals import AppInternals
-
-
-class TaskDefaults(TypedDict, total=False):
-    """The options of ``Redrive.handler`` that can have an application-wide default."""
-
-    policy: Policy
-    max_attempts: int | None
-    timeout: float | timedelta | str | None
-    unknown: OnUnknown | str | None
-    outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None
-    idempotent: bool
-    store_error_message: bool
-    store_result: bool
-    isolate: bool
-    sensitive: bool
-    pool: str | None
-    priority: int
-    retry_on: RetryOn | None
-    on_failure: NamedTask | str | None
-    expires: float | timedelta | str | None
-
 
 _FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate", "sensitive")
 _POLICY_OPTIONS: Final = ("policy", "max_attempts", "unknown")
@@ -69,7 +45,7 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
     check_priority(defaults.get("priority", 2))
     JOBS.overlay(policy_of_options(*map(defaults.get, _POLICY_OPTIONS)))
     for name, check in (
-        ("timeout", _check_timeout),
+        ("timeout", check_timeout),
         ("outcomes", check_outcomes),
         ("pool", check_pool),
         ("retry_on", check_retry_on),
@@ -92,9 +68,11 @@ def policy_of_options(policy: Policy | None, max_attempts: int | None, unknown: 
     return policy.overlay(shorthands)
 
 
-def _check_timeout(timeout: Any) -> None:
-    if duration_us(timeout, "timeout") == 0:
+def check_timeout(timeout: Any) -> float:
+    """Convert a handler's time limit to seconds, or raise :class:`InvalidInput`."""
+    if (timeout_us := duration_us(timeout, "timeout")) == 0:
         raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
+    return timeout_us / 1e6
 
 
 def with_task_defaults[F: Callable[..., Any]](handler: F) -> F:

@@ -263,7 +263,7 @@ class Sandbox(ReportsWrongTypes):
     async def drain_async(self, *, may_die: bool = False, interrupt: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
         with contextlib.ExitStack() as stack:
-            if interrupt and self.app._control is not None:
+            if interrupt:
                 stack.enter_context(patch.object(self.app._control.checkpoints, "interrupts", True))
             await self._run(None, may_die)
 

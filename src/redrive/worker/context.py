@@ -3,7 +3,7 @@
 import contextlib
 import json
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
@@ -20,10 +20,6 @@ from redrive.domain.signals import NoOp, NoOpInCalledTask
 from redrive.errors import Conflict, LedgerError
 from redrive.process.ownership import current_owner, own_job
 from redrive.process.running_job import RUNNING_JOB
-
-CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
-CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
-
 
 HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
 """The name of the running handler, also visible in its threads. It distinguishes automated actions from a person's."""
@@ -60,7 +56,7 @@ class CheckpointStore(Protocol):
 
 
 class JobControl(Protocol):
-    """The services behind a job's result, progress, checkpoints and cancellation check."""
+    """A running job's access to the ledger."""
 
     @property
     def checkpoints(self) -> CheckpointStore: ...
@@ -69,6 +65,18 @@ class JobControl(Protocol):
     async def flush_progress(self, lease: Lease) -> None: ...
     def cancel_requested(self, lease: Lease) -> bool: ...
     async def cancel_requested_async(self, lease: Lease) -> bool: ...
+
+    def ledger_time(self) -> int: ...
+
+    def complete_in(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus: ...
+
+    async def complete_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus: ...
+
+    async def was_closed(self, lease: Lease) -> bool: ...
+
+    def stopped(self, lease: Lease) -> bool: ...
+
+    def expired(self, lease: Lease) -> bool: ...
 
 
 class LeaseLost(Conflict):
@@ -92,8 +100,6 @@ class Context:
         "__weakref__",
         "_cancelled",
         "_check_at",
-        "_close_in",
-        "_close_in_async",
         "_control",
         "_failure",
         "_guard",
@@ -106,24 +112,14 @@ class Context:
         "_uses_checkpoints",
     )
 
-    def __init__(
-        self,
-        lease: Lease,
-        guard: LeaseGuard,
-        close_in: CloseIn,
-        close_in_async: CloseInAsync,
-        control: JobControl | None = None,
-    ) -> None:
+    def __init__(self, lease: Lease, guard: LeaseGuard, control: JobControl | None) -> None:
         self._lease = lease
         self._guard = guard
         """Tells whether the lease is still held."""
-        self._close_in = close_in
-        """Records the attempt's outcome in the handler's own transaction."""
-        self._close_in_async = close_in_async
-        self._outcome: Outcome | None = None
-        """The outcome recorded in that way, if any."""
         self._control = control
-        """Encodes results, stores progress and checks for cancellation."""
+        """None if the job runs without a worker, and so stores nothing."""
+        self._outcome: Outcome | None = None
+        """The outcome that was recorded in the handler's own transaction, if any."""
         self._failure: Failure | None = None
         self._has_progress = self._has_stopped = self._cancelled = False
         self._check_at = 0.0
@@ -355,7 +351,8 @@ class Context:
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
         outcome = self._with_result(self._success_outcome(no_op), result)
-        self._closed(self._close_in(connection, self._lease, outcome), outcome)
+        if self._control is not None:
+            self._closed(self._control.complete_in(connection, self._lease, outcome), outcome)
 
     async def complete_in_async(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
         """Record the job's success in your own async transaction. See :meth:`complete_in`.
@@ -373,7 +370,8 @@ class Context:
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
         outcome = self._with_result(self._success_outcome(no_op), result)
-        self._closed(await self._close_in_async(connection, self._lease, outcome), outcome)
+        if self._control is not None:
+            self._closed(await self._control.complete_in_async(connection, self._lease, outcome), outcome)
 
     def _with_result(self, success: Outcome, value: object) -> Outcome:
         result = None if self._control is None else self._control.encode_result(self._lease, value)

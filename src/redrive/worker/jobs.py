@@ -12,9 +12,9 @@ import warnings
 import weakref
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from concurrent.futures import Future
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Final, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
@@ -51,7 +51,7 @@ from redrive.process.running_job import IS_SENSITIVE, RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
-from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
+from redrive.worker.context import HANDLER, Context, JobControl
 from redrive.worker.error_details import (
     MAX_MESSAGE,
     POOL_TIMEOUT_ADVICE,
@@ -76,7 +76,9 @@ from redrive.worker.stack_capture import capture, task_package
 from redrive.worker.threads import Threads
 lazy from redrive import logs
 lazy from redrive.worker import checkpoints, text_log
-lazy from redrive.worker.prefork import Prefork
+
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
+    from redrive.worker.prefork import Prefork
 
 _log = logging.getLogger("redrive.jobs")
 _LEASE_GONE: Final = sentinel("_LEASE_GONE")
@@ -86,8 +88,6 @@ RECHECK_AFTER_S: Final = 0.5
 """A job that waits this many seconds for a thread rechecks for pauses, so that a pause applies within a second."""
 _RECHECK_EXPIRY_AFTER_S: Final = 0.01
 
-WasClosed = Callable[[Lease], Awaitable[bool]]
-Stopped = Callable[[Lease], bool]
 Call = Callable[[Context, Any, LeaseGuard], Awaitable[Outcome | None]]
 
 
@@ -96,17 +96,14 @@ ConfirmFunction = Callable[[Context, Any], Any]
 """A check of whether an earlier attempt took effect. Returns True (done), False (run again) or None (check later)."""
 
 
-class HandlerOptions(TypedDict, total=False):
-    """The options of ``Redrive.handler``."""
+class TaskDefaults(TypedDict, total=False):
+    """The options of ``Redrive.handler`` that can have an application-wide default."""
 
     policy: Policy
     max_attempts: int | None
     timeout: float | timedelta | str | None
     unknown: OnUnknown | str | None
-    confirm: ConfirmFunction | None
     outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None
-    decoders: dict[int, Decoder] | None
-    envelope_version: int
     idempotent: bool
     store_error_message: bool
     store_result: bool
@@ -115,8 +112,16 @@ class HandlerOptions(TypedDict, total=False):
     pool: str | None
     priority: int
     retry_on: RetryOn | None
-    expires: float | timedelta | str | None
     on_failure: NamedTask | str | None
+    expires: float | timedelta | str | None
+
+
+class HandlerOptions(TaskDefaults, total=False):
+    """The options of ``Redrive.handler``."""
+
+    confirm: ConfirmFunction | None
+    decoders: dict[int, Decoder] | None
+    envelope_version: int
 
 
 class TaskParameters(Protocol):
@@ -126,6 +131,7 @@ class TaskParameters(Protocol):
     def missing_from(self, failed: Any) -> list[str]: ...
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class JobHandler:
     """A registered job function with its retry policy and decoders. Sync functions run in threads.
 
@@ -133,128 +139,83 @@ class JobHandler:
     instances. The most specific type wins, and unmapped exceptions are retryable.
     """
 
-    def __init__(
-        self,
-        name: str,
-        function: Function,
-        *,
-        policy: ResolvedPolicy,
-        timeout_s: float | None,
-        decoders: Decoders,
-        write_version: int,
-        outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown],
-        confirm: ConfirmFunction | None,
-        threads: Callable[[], Threads],
-        close_in: CloseIn,
-        close_in_async: CloseInAsync,
-        was_closed: WasClosed,
-        stopped: Stopped,
-        idempotent: bool = False,
-        store_error_message: bool = False,
-        store_result: bool = False,
-        isolate: bool = False,
-        sensitive: bool = False,
-        encrypt: Callable[[NewDelivery], NewDelivery] | None = None,
-        control: JobControl | None = None,
-        pool: str | None = None,
-        priority: int = 2,
-        retry_on: tuple[str, ...] | None = None,
-        on_failure: str | None = None,
-        peers: Mapping[str, JobHandler] = frozendict(),
-        expires_us: int | None = None,
-        expired: Stopped = lambda lease: False,
-        ledger_time: Callable[[], int] = lambda: 0,
-    ) -> None:
-        """Store a job function with its options and its callbacks to the ledger.
+    name: str
+    function: Function
+    policy: ResolvedPolicy
+    timeout_s: float | None
+    decoders: Decoders
+    write_version: int
+    """The payload format of new jobs."""
+    outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown]
+    confirm: ConfirmFunction | None
+    idempotent: bool
+    store_error_message: bool
+    store_result: bool
+    isolate: bool
+    is_declared_sensitive: bool
+    pool: str | None
+    priority: int
+    retry_on: tuple[str, ...] | None
+    """The names of the only exception classes to retry, or None for all."""
+    on_failure: str | None
+    expires_us: int | None
+    threads: Callable[[], Threads]
+    control: JobControl
+    encrypt: Callable[[NewDelivery], NewDelivery]
+    """Encrypts a new job with the application's keys."""
+    peers: Mapping[str, JobHandler]
+    """The application's handlers, whose payloads this one gets if it is their failure callback."""
 
-        ``close_in`` records an outcome in the handler's own transaction, and ``was_closed`` checks that it was
-        committed. ``stopped`` checks for a pause or block. ``write_version`` is the payload format of new jobs.
-        """
-        self.name = name
-        self.function = function
-        self.policy = policy
-        self.timeout_s = timeout_s
-        self.enforces_timeouts = True
-        """False in a child process, whose worker enforces them."""
-        self.has_text_log: Callable[[], bool] = lambda: text_log.has_text_log()
-        """Returns whether the process that records the outcome prints the exception with the failure's line."""
-        self.pool = pool
-        self.priority = priority
-        self.expires_us = expires_us
-        self._expired = expired
-        self._ledger_time = ledger_time
-        self._retry_on = retry_on
-        """The names of the only exception classes to retry, or None for all."""
-        self.on_failure = on_failure
-        self._peers = peers
-        """The application's handlers, whose payloads this one gets if it is their failure callback."""
-        self.arguments: TaskParameters | None = None
-        self.decoders = decoders
-        self.write_version = write_version
-        self.confirm = confirm
-        self.idempotent = idempotent
-        self.isolate = isolate
-        self.prefork: Prefork | None = None
-        """With ``isolate``, runs the jobs in a fixed number of forked processes, outside the worker's slots."""
-        self.outlasts_drain = False
-        """Whether a stopping worker waits for the jobs however long they take, unless its drain time is set."""
-        self.store_result = store_result
-        self._is_declared_sensitive = sensitive
-        self.has_secrets: Callable[[], bool] = lambda: False
-        """Returns whether an annotation contains a secret type. Set for tasks."""
-        self.encrypt = encrypt
-        """Encrypts a new job with the application's keys."""
-        self.dump_result: DumpResult | None = None
-        """Converts a return value to plain JSON types. Set for typed tasks."""
-        self.check_arguments: Callable[[object], object] | None = None
-        """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""
-        self.no_retry_policy: int | None = None
-        """The version of a policy whose attempts serve only to replace lost ones."""
-        self.is_outage: Callable[[BaseException], bool] = lambda exc: False
-        """Recognizes the exceptions that ``no_retry_policy`` treats as a lost attempt."""
-        self.django_queues: Collection[str] = ()
-        """The handlers of the queues in which a framework's task can be enqueued. Selecting one selects the task."""
-        self.is_dispatcher = False
-        """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
-        self.on_final_error: Callable[[str, BaseException], None] | None = None
-        """Receives the delivery ID and the exception of an attempt that will not be retried."""
-        self.finish: Callable[[Context, Outcome], Outcome] | None = None
-        """Adapts each outcome to a framework's rules, in the function's process and then in the worker."""
-        self.screen: Callable[[Lease], Awaitable[Outcome | None]] | None = None
-        """Returns an outcome if a job that a sweep has enqueued must not start."""
-        self.screens_all_jobs = False
-        """Whether a job without options can be a sweep's, because a policy's ``after_delete`` names this handler."""
-        self._control = control
-        self._store_error_message = store_error_message
-        self._package = package_of(function)
-        self._outcomes = outcomes
-        self._threads = threads
-        self._close_in = close_in
-        self._close_in_async = close_in_async
-        self._was_closed = was_closed
-        self._stopped = stopped
-        self.is_async = is_async(function)
-        self.admit: Callable[[NewDelivery], NewDelivery] | None = None
-        """Validates and completes each new delivery. Set for the built-in queue handlers."""
+    # Set after registration, for tasks, frameworks, built-in handlers and child processes.
+    enforces_timeouts: bool = True
+    """False in a child process, whose worker enforces them."""
+    obeys_pauses: bool = True
+    """False for the delivery of an alert's notice."""
+    has_text_log: Callable[[], bool] = lambda: text_log.has_text_log()
+    """Returns whether the process that records the outcome prints the exception with the failure's line."""
+    arguments: TaskParameters | None = None
+    prefork: Prefork | None = None
+    """With ``isolate``, runs the jobs in a fixed number of forked processes, outside the worker's slots."""
+    outlasts_drain: bool = False
+    """Whether a stopping worker waits for the jobs however long they take, unless its drain time is set."""
+    has_secrets: Callable[[], bool] = lambda: False
+    """Returns whether an annotation contains a secret type. Set for tasks."""
+    dump_result: DumpResult | None = None
+    """Converts a return value to plain JSON types. Set for typed tasks."""
+    check_arguments: Callable[[object], object] | None = None
+    """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""
+    no_retry_policy: int | None = None
+    """The version of a policy whose attempts serve only to replace lost ones."""
+    is_outage: Callable[[BaseException], bool] = lambda exc: False
+    """Recognizes the exceptions that ``no_retry_policy`` treats as a lost attempt."""
+    django_queues: Collection[str] = ()
+    """The handlers of the queues in which a framework's task can be enqueued. Selecting one selects the task."""
+    is_dispatcher: bool = False
+    """Whether the function calls a task that the payload names, so that an error belongs to that task's package."""
+    on_final_error: Callable[[str, BaseException], None] | None = None
+    """Receives the delivery ID and the exception of an attempt that will not be retried."""
+    finish: Callable[[Context, Outcome], Outcome] | None = None
+    """Adapts each outcome to a framework's rules, in the function's process and then in the worker."""
+    screen: Callable[[Lease], Awaitable[Outcome | None]] | None = None
+    """Returns an outcome if a job that a sweep has enqueued must not start."""
+    screens_all_jobs: bool = False
+    """Whether a job without options can be a sweep's, because a policy's ``after_delete`` names this handler."""
+    admit: Callable[[NewDelivery], NewDelivery] | None = None
+    """Validates and completes each new delivery. Set for the built-in queue handlers."""
+
+    def __post_init__(self) -> None:
+        self.is_async = is_async(self.function)
+        self.package = package_of(self.function)
+        """The top-level package that defines the function."""
 
     @functools.cached_property
     def is_sensitive(self) -> bool:
         """Whether every job is encrypted. It is decided on first use, when forward references can be resolved."""
-        return self._is_declared_sensitive or self.has_secrets()
+        return self.is_declared_sensitive or self.has_secrets()
 
     @property
     def envelope_versions(self) -> frozenset[int]:
         return self.decoders.versions
-
-    @property
-    def package(self) -> str:
-        """The top-level package that defines the function."""
-        return self._package
-
-    @property
-    def mapped_exceptions(self) -> tuple[type[BaseException], ...]:
-        """The exception types for which the application has declared an outcome."""
-        return tuple(self._outcomes)
 
     @property
     def grant(self) -> HandlerDefaults:
@@ -297,10 +258,10 @@ class JobHandler:
             return refusal
         if is_final := lease.policy_version == self.no_retry_policy:
             lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
-        context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
+        context = Context(lease, guard, self.control)
         context._failure = failure
-        if lease.fence > 1 and self._control is not None and lease.handler in self._control.checkpoints.handlers:
-            context._saved = await self._control.checkpoints.load_async(lease)  # so that `saved` does not block
+        if lease.fence > 1 and lease.handler in self.control.checkpoints.handlers:
+            context._saved = await self.control.checkpoints.load_async(lease)  # so that `saved` does not block
         HANDLER.set(self.name)
         if lease.is_sensitive or self.is_sensitive:
             IS_SENSITIVE.set(True)
@@ -316,15 +277,15 @@ class JobHandler:
             return without_retry(outcome) if is_final and outcome is not None else outcome
         finally:
             RUNNING_JOB.set(None)
-            if context._has_progress and self._control is not None:
-                await self._control.flush_progress(lease)
+            if context._has_progress:
+                await self.control.flush_progress(lease)
 
     def _failure_of(self, lease: Lease) -> Failure | None:
         """Return the failure that a callback handles. It runs even if the payload is the reason for that failure."""
         if (stored := options_of(lease.options).failure) is None:
             return None
         fields = json.loads(stored)
-        version, decoders = fields.pop("envelope_version"), self._peers.get(fields["task"], self).decoders
+        version, decoders = fields.pop("envelope_version"), self.peers.get(fields["task"], self).decoders
         try:
             arguments = decoders.decode(version, lease.content_type, lease.payload, lease.payload_hash)
         except Undecodable:
@@ -338,11 +299,11 @@ class JobHandler:
         if options_of(lease.options).expires is None:
             return self.expires_us is not None  # its producer lacked the handler
         earliest_at = earliest_expiry_of(lease.options)
-        return earliest_at is not None and earliest_at <= max(lease.started_at, self._ledger_time())
+        return earliest_at is not None and earliest_at <= max(lease.started_at, self.control.ledger_time())
 
     async def has_expired(self, lease: Lease) -> bool:
         """Return whether a job has missed its ``expires``, and must not start."""
-        return self._may_have_expired(lease) and await to_daemon_thread(self._expired, lease)
+        return self._may_have_expired(lease) and await to_daemon_thread(self.control.expired, lease)
 
     async def refusal(self, lease: Lease) -> Outcome | None:
         """Return the outcome of a job that :attr:`screen` stops, or that was paused during a slow check."""
@@ -423,7 +384,7 @@ class JobHandler:
                 if time.monotonic() >= queued_at + RECHECK_AFTER_S and self.is_stopped(context._lease):
                     return _STOPPED, None
                 has_waited = time.monotonic() >= queued_at + _RECHECK_EXPIRY_AFTER_S
-                if has_waited and self._may_have_expired(context._lease) and self._expired(context._lease):
+                if has_waited and self._may_have_expired(context._lease) and self.control.expired(context._lease):
                     return _EXPIRED, None
                 guard.start()
                 start_times.append(time.monotonic())
@@ -434,7 +395,7 @@ class JobHandler:
         JOB_LOOP.set(asyncio.get_running_loop())
         work = functools.partial(contextvars.copy_context().run, call)
         try:
-            future = self._threads().start(work) if timeout_s is None else self._threads().submit(work)
+            future = self.threads().start(work) if timeout_s is None else self.threads().submit(work)
         except Exception as failure:
             return self._defer_uncalled(context, failure)
         value, exc = await (
@@ -469,7 +430,7 @@ class JobHandler:
                 if remaining_s <= 0:
                     # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
                     guard.occupy(future)
-                    self._threads().replace(thread_future)
+                    self.threads().replace(thread_future)
                     await future
                     raise _TimedOut
         except asyncio.CancelledError:
@@ -485,7 +446,7 @@ class JobHandler:
     def is_stopped(self, lease: Lease) -> bool:
         """Query whether a pause or block applies to the lease."""
         try:
-            return self._stopped(lease)
+            return self.obeys_pauses and self.control.stopped(lease)
         except RedriveError as exc:
             _log.warning("could not check whether handler %s is paused: %s", self.name, exc)
             return False
@@ -499,14 +460,14 @@ class JobHandler:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
         if recorded_outcome is None:
-            if context._has_stopped and self._control is not None:
-                return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
+            if context._has_stopped:
+                return await checkpoints.outcome_of_stop(self.control.checkpoints, context)
             return DELIVERED if value is None else context._with_result(DELIVERED, value)
         if self.store_result and value is not None and recorded_outcome.result is None:
             self._log_failure(
                 logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)"
             )
-        if await self._was_closed(context._lease):
+        if await self.control.was_closed(context._lease):
             return recorded_outcome
         self._log_failure(logging.ERROR, context, "called complete_in, and its transaction was never committed")
         return HANDLER_FAILED
@@ -519,20 +480,20 @@ class JobHandler:
         An outcome that the handler already committed takes precedence. Otherwise ``exc`` is either a signal, such as
         ``Retry`` or ``Permanent``, or is mapped to one by the handler's ``outcomes``, or is an ordinary failure.
         """
-        if context._outcome is not None and await self._was_closed(context._lease):
+        if context._outcome is not None and await self.control.was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
-        if self._control is not None and checkpoints.is_checkpoint_stop(exc):
-            return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
+        if checkpoints.is_checkpoint_stop(exc):
+            return await checkpoints.outcome_of_stop(self.control.checkpoints, context)
         if timed_out:
-            stack = capture(exc, self._package)[1]
+            stack = capture(exc, self.package)[1]
             text = text_log.describe_exception(exc) if stack and self.has_text_log() else None
             return self._passing_on(context, exc, replace(TIMED_OUT, stack=stack, exception_text=text))
         signal, text = exc, None
         if not isinstance(exc, SIGNALS):
             retry_on = options_of(context._lease.options).retry_on
-            retry_on = self._retry_on if retry_on is None else retry_on
-            signal = signal_for(exc, self._outcomes, retry_on)
+            retry_on = self.retry_on if retry_on is None else retry_on
+            signal = signal_for(exc, self.outcomes, retry_on)
             if not isinstance(signal, SIGNALS):
                 text = self._log_exception(context, "raised", exc)
             elif signal is NOT_RETRIED:
@@ -564,7 +525,7 @@ class JobHandler:
         if outcome.kind in SUCCESS:
             return outcome if error is None else replace(outcome, error=error)
         has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)
-        message = message_of(exc) if self._store_error_message and has_message else None
+        message = message_of(exc) if self.store_error_message and has_message else None
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
         elif is_pool_timeout(exc):  # the advice contains no personal data, so it is always stored
@@ -578,8 +539,8 @@ class JobHandler:
 
     def _package_of_error(self, exc: BaseException) -> str:
         if not self.is_dispatcher:
-            return self._package
-        return task_package((frame for frame, _ in traceback.walk_tb(exc.__traceback__)), self._package)
+            return self.package
+        return task_package((frame for frame, _ in traceback.walk_tb(exc.__traceback__)), self.package)
 
     def _log_exception(self, context: Context, message: str, exc: BaseException) -> ExceptionText | None:
         """Log an exception for JSON logs and error trackers, and return the text for the failure's line, if needed.
@@ -637,7 +598,7 @@ class JobHandler:
             except BaseException as exc:
                 return None, exc
 
-        pool = self._threads()
+        pool = self.threads()
         thread_future = pool.submit(contextvars.copy_context().run, call)
         future = asyncio.wrap_future(thread_future)
         try:

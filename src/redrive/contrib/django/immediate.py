@@ -17,7 +17,7 @@ from django.conf import settings
 
 from redrive.app import Redrive
 from redrive.contrib.django.databases import is_testing
-from redrive.domain.delivery import CompletionStatus, Lease
+from redrive.domain.delivery import Lease
 from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import from_text
@@ -85,7 +85,7 @@ class ImmediateJobs:
     def _attempt(self, handler: JobHandler, lease: Lease) -> object:
         if is_encrypted(lease.content_type):
             lease = AppInternals(self._app).cipher.decrypt_lease(lease)
-        context = Context(lease, _GUARD, lambda *_: CompletionStatus.APPLIED, _complete_async)
+        context = Context(lease, _GUARD, None)
         track_threads_and_processes()
         scopes.copy_decimal_context()
         HANDLER.set(handler.name)
@@ -183,7 +183,3 @@ async def _call_beside_loop(function: Function, context: Context, payload: objec
 async def _wait_for(work: Awaitable[object]) -> object:
     adopt_task()
     return await work
-
-
-async def _complete_async(*_: object) -> CompletionStatus:
-    return CompletionStatus.APPLIED

@@ -23,6 +23,7 @@ from redrive.domain.job_options import (
     UnsetPriority,
     check_expires,
     check_options,
+    check_priority,
 )
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
@@ -174,8 +175,7 @@ def prepare_job(
     (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
     _check_handler(name, known, allow_unknown)
     policy = _resolve_policy(spec, known, registered_policy)
-    if isinstance(spec.priority, bool) or spec.priority not in (0, 1, 2, 3):
-        raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
+    priority = check_priority(spec.priority)
     if spec.delay is not None and spec.at is not None:
         raise InvalidInput("pass either delay or at, not both", param="delay")
     body = canonical_json(spec.payload, payload_limit(max_payload_bytes))
@@ -197,7 +197,7 @@ def prepare_job(
         _JSON,
         scope,
         CURRENT_VERSION if known is None else known.write_version,
-        known.priority if known is not None and type(spec.priority) is UnsetPriority else int(spec.priority),
+        known.priority if known is not None and type(spec.priority) is UnsetPriority else priority,
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
         None if spec.at is None else due_time_us(spec.at, clock()),
         _NOT_HELD,

@@ -7,7 +7,7 @@ import logging
 import os
 import socket
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -31,7 +31,7 @@ from redrive.jobs.producer.plain_duplicates import has_encrypted_jobs, match_pla
 from redrive.jobs.producer.registered_policies import preload_policies, registered_policy, registered_settings
 from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.jobs.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
-from redrive.jobs.producer.submit import SubmitMixin, load_publishing
+from redrive.jobs.producer.submit import SubmitMixin
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -49,7 +49,7 @@ lazy from redrive.access.dry_run import DryRunLedger
 lazy from redrive.jobs.results import read_state
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.webhooks.payload_cipher import PayloadCipher
-lazy from redrive.webhooks.publish import Event
+lazy from redrive.webhooks.publish import Event, FanOut, fan_out_callback, prepare_event
 lazy from redrive.webhooks.secret_keys import SecretKeys
 lazy from redrive.webhooks.secrets import resolve_setting
 
@@ -98,8 +98,7 @@ class WriteObserver(Protocol):
 class Producer(SubmitMixin):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
-    ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
-    See :class:`~redrive.app.Redrive` for the other arguments.
+    See :class:`~redrive.app.Redrive` for the arguments.
     """
 
     _secret_keys: SecretKeys | None = None
@@ -115,7 +114,6 @@ class Producer(SubmitMixin):
         ledger: str,
         *,
         environment: str,
-        handlers: Mapping[str, JobHandler],
         max_payload_bytes: int,
         producer: str | None,
         path: str,
@@ -137,7 +135,8 @@ class Producer(SubmitMixin):
         self._producer_name = producer or self._process_name  # the caller name recorded for enqueues
         self._rejections = RejectionCounter()
         self._hooks = Hooks()
-        self._known_handlers = handlers
+        self._handlers: dict[str, JobHandler] = {}
+        """The application's handlers, which supply each job's retry policy and envelope version."""
         self._clock = clock
         self._ledger: Ledger | None = None
         self._close_within_s: float | None = None
@@ -413,7 +412,7 @@ class Producer(SubmitMixin):
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         specs = with_parent_tenant(specs)
         if allow_unknown:
-            await preload_policies(self.ledger, {spec.handler for spec in specs} - self._known_handlers.keys())
+            await preload_policies(self.ledger, {spec.handler for spec in specs} - self._handlers.keys())
         request = self._job_request(specs, allow_unknown, connection)
         try:
             return self._to_jobs(request.items, await self._submit_async(request, connection))
@@ -458,11 +457,11 @@ class Producer(SubmitMixin):
 
     def _settings_of(self, handler: str) -> JobHandler | HandlerRegistration:
         """Return this application's handler, or else the settings that another application registered for it."""
-        return self._known_handlers.get(handler) or registered_settings(self.ledger, handler)
+        return self._handlers.get(handler) or registered_settings(self.ledger, handler)
 
     def _apply_registration(self, job: NewDelivery) -> NewDelivery:
         """Apply ``expires`` and ``sensitive`` to a job whose handler belongs to another application."""
-        if job.handler in self._known_handlers:
+        if job.handler in self._handlers:
             return job
         settings, options = registered_settings(self.ledger, job.handler), job.options or NO_OPTIONS
         # Stored options need a further privilege. A job that blocks or absorbs no other can expire when it is claimed.
@@ -477,7 +476,7 @@ class Producer(SubmitMixin):
 
     def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         """Validate jobs and build their request, without writing to the ledger."""
-        clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
+        clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._handlers
         lookup, has_legacy_ids, encrypt = self._registered_policy, self._may_have_legacy_ids(), self._encrypt
         items = self._rejections.count_error(
             lambda: [
@@ -530,7 +529,7 @@ class Producer(SubmitMixin):
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
     ) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
-        event = load_publishing().Event(event_type, payload, tuple(event_id), tenant, destination=destination)
+        event = Event(event_type, payload, tuple(event_id), tenant, destination=destination)
         request = replace(self._event_request([event], None), path=ENGINES_PATH)
         return to_publications(request.events, self._submit(request, None))[0]
 
@@ -538,7 +537,7 @@ class Producer(SubmitMixin):
         self, event_type: str, payload: Any, *, connection: Any = None, **arguments: Any
     ) -> Publication:
         """Publish an event without blocking the event loop. Takes the same arguments as :meth:`publish`."""
-        event = load_publishing().Event(event_type, payload, **arguments)
+        event = Event(event_type, payload, **arguments)
         return (await self.publish_many_async([event], connection=connection))[0]
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
@@ -561,12 +560,11 @@ class Producer(SubmitMixin):
 
         The ledger calls ``fan_out`` in its transaction to build one delivery for each subscribed destination.
         """
-        publish = load_publishing()
-        fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
+        fan_out = self._fan_out = self._fan_out or fan_out_callback(FanOut())
 
         def prepare(event: Event) -> Any:
             require_tenant(event.tenant, "publish an event")
-            return publish.prepare_event(
+            return prepare_event(
                 event, self.max_payload_bytes, dump_object=self._dump_object, has_legacy_ids=self._may_have_legacy_ids()
             )
 
@@ -610,9 +608,7 @@ class Producer(SubmitMixin):
             job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
-        event = load_publishing().Event(
-            view.event_type, payload, key, view.tenant, view.scope, original_type(view.content_type)
-        )
+        event = Event(view.event_type, payload, key, view.tenant, view.scope, original_type(view.content_type))
         event = replace(event, version=view.event_version, sensitive=is_encrypted(view.content_type))
         request = self._event_request([event], None)
         targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]

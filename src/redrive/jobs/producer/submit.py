@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.actor import DEFAULT_TENANT
@@ -15,16 +14,8 @@ from redrive.domain.policy import Policy
 from redrive.domain.values import tenant_name
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.jobs.producer.results import Job, Publication
-from redrive.process import fork
 from redrive.process.argument_types import ReportsWrongTypes
 lazy from redrive.webhooks.publish import Event
-
-
-def load_publishing() -> ModuleType:
-    """Import the publishing code on first use, since it is large and jobs do not need it. Blocks forks meanwhile."""
-    with fork.FORK_LOCK:
-        from redrive.webhooks import publish
-    return publish
 
 
 class SubmitMixin(ReportsWrongTypes):
@@ -209,7 +200,7 @@ class SubmitMixin(ReportsWrongTypes):
             InvalidInput: An argument is invalid, or the payload is too large.
             LedgerError: The database cannot be used.
         """
-        event = load_publishing().Event(
+        event = Event(
             event_type,
             payload,
             event_id,

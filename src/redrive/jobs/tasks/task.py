@@ -160,7 +160,7 @@ def build_handler(task: Task[..., Any]) -> Function:
             if (failure := context._failure) is None:
                 args, kwargs = arguments.load(payload)
             else:
-                failed = getattr(task._app._known_handlers.get(failure.task), "arguments", None)
+                failed = getattr(task._app._handlers.get(failure.task), "arguments", None)
                 args, kwargs = arguments.load_failure(failure, {} if failed is None else failed.defaults())
         except PayloadInvalid as exc:
             raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None

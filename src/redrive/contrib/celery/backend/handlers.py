@@ -84,7 +84,7 @@ def _register_task(bridge: CeleryBridge, task: Any) -> None:
         sensitive=bridge.is_sensitive(task.name),
         on_failure=CELERY_FAILURE_CALLBACK,
     )
-    job._package = package_of(task.run)
+    job.package = package_of(task.run)
     task.on_replace = partial(_replace_with_outcome, task.on_replace)
     if job.is_sensitive:  # this warning quotes a traceback, and the tracer logs the failure anyway
         warnings.filterwarnings("ignore", "Exception raised outside body", RuntimeWarning)
