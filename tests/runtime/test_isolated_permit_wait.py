@@ -50,7 +50,7 @@ def test_isolated_worker_outlasts_its_idle_time_while_it_waits_for_a_permit(url:
             settings=WorkerSettings(slots=1),
             random=app._random,
             sync_extend=app.ledger.extend_sync,
-            solo=True,
+            is_isolated_child=True,
         )
         running = asyncio.create_task(child.run(Maintenance([], app._random), linger_s=0))
         await until_async(lambda: mechanism.claim_count > 3 or running.done())

@@ -352,7 +352,7 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
             settings=WorkerSettings(slots=1, lease_s=0.3, reap_s=0.05, poll_s=0.05),
             random=lambda: 0.5,
             sync_extend=app.ledger.extend_sync,
-            solo=True,
+            is_isolated_child=True,
         )
         reaping = Maintenance([MaintenanceTask("reaping", 0.05, worker.reap)], lambda: 0.5)
         running = asyncio.create_task(worker.run(reaping))

@@ -20,7 +20,7 @@ from redrive.domain.ports import RenewalResult
 from redrive.errors import ConfigError
 from redrive.runtime import isolation
 from redrive.runtime.child_leases import keep_child_leases
-from redrive.runtime.isolation import MAX_START_FAILURES, IsolatedProcessPool, locate_app
+from redrive.runtime.isolation import MAX_START_FAILURES, ChildLaunch, IsolatedProcessPool, locate_app
 from redrive.worker.exclusive import MIN_BACKOFF_S, IdleBarrier
 
 HEAD = """
@@ -51,7 +51,7 @@ class Rig:
         def command(fd: int) -> list[str]:
             return [sys.executable, "-S", "-c", HEAD + self.script, str(fd)]
 
-        self.made.append(IsolatedProcessPool(command, max_children, hello=hello))
+        self.made.append(IsolatedProcessPool(ChildLaunch(command, {}, hello), max_children))
         return self.made[-1]
 
     def ended(self, children: IsolatedProcessPool) -> None:
@@ -160,7 +160,7 @@ def test_worker_stops_starting_job_subprocesses_after_repeated_startup_failures_
 
 @pytest.mark.promise("where-no-child-can-begin")
 def test_missing_python_executable_counts_as_a_subprocess_startup_failure(rig: Rig) -> None:
-    children = IsolatedProcessPool(lambda fd: ["/nonexistent/python"], 8)
+    children = IsolatedProcessPool(ChildLaunch(lambda fd: ["/nonexistent/python"], {}), 8)
     assert [children.scale_to_demand() for _ in range(MAX_START_FAILURES)] == [True] * (MAX_START_FAILURES - 1) + [
         False
     ]
@@ -283,7 +283,9 @@ def test_unresponsive_child_keeps_its_lease_during_a_drain_until_the_limit(rig: 
         return RenewalResult(set())
 
     keep_leases = partial(keep_child_leases, extend=extend, lease_s=0.06, limit_s=0.06)
-    children = IsolatedProcessPool(lambda fd: [sys.executable, "-S", "-c", script, str(fd)], 1, keep_leases=keep_leases)
+    children = IsolatedProcessPool(
+        ChildLaunch(lambda fd: [sys.executable, "-S", "-c", script, str(fd)], {}), 1, keep_leases=keep_leases
+    )
     rig.made.append(children)
     assert children.scale_to_demand()
     rig.working(children)
@@ -344,7 +346,7 @@ def test_starting_a_worker_while_a_job_subprocess_imports_the_app_raises_config_
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     isolation.check_not_in_child()
-    monkeypatch.setattr(isolation, "_child", type(isolation._child)())
+    monkeypatch.setattr(isolation, "_own_launch", None)
     isolation.mark_as_child()
     with pytest.raises(ConfigError, match="importing"):
         isolation.check_not_in_child()

@@ -294,7 +294,9 @@ from redrive.runtime.supervisor import Supervisor
 def command(fd):
     return sys.argv[1:]
 
-sys.exit(Supervisor(command, 2, drain_s={drain_s}, linger_s=0.1, first_pause_s=0.01, report=print).run())
+from redrive.runtime import supervisor
+supervisor.KILL_GRACE_S, supervisor.MIN_RESTART_DELAY_S = 0.1, 0.01
+sys.exit(Supervisor(command, 2, drain_s={drain_s}, report=print).run())
 """
 
 

@@ -35,7 +35,7 @@ class LeaseClock:
         start, run_once, stop = Heartbeat.start, Heartbeat.run_once, Heartbeat.stop
 
         def track(heartbeat: Heartbeat) -> None:
-            lead_s = _MAX_LEAD * heartbeat._lease_s
+            lead_s = _MAX_LEAD * heartbeat.lease_s
             if heartbeat._interval_s < lead_s:
                 self._limits[heartbeat] = self.seconds() + lead_s
             start(heartbeat)
@@ -46,7 +46,7 @@ class LeaseClock:
             with self._lock:
                 self._catch_up()
                 if heartbeat in self._limits:
-                    self._limits[heartbeat] = started_at + _MAX_LEAD * heartbeat._lease_s
+                    self._limits[heartbeat] = started_at + _MAX_LEAD * heartbeat.lease_s
 
         def forget(heartbeat: Heartbeat, within_s: float | None = None) -> None:
             with self._lock:

@@ -375,33 +375,6 @@ class WorkLedger(Protocol):
         ...
 
 
-class Mechanism(Protocol):
-    """Transport that supplies due deliveries to a worker. Leases are always granted by the ledger."""
-
-    def hint(self) -> None:
-        """Wake the worker to check for new deliveries."""
-        ...
-
-    async def receive(
-        self,
-        worker: int,
-        routes: Sequence[tuple[str, int]],
-        wants: LaneDemand,
-        lease_us: int,
-        *,
-        solo: bool = False,
-        without: Sequence[tuple[str, str]] = (),
-        granted: Granted = ignore_grant,
-        prefetch: Prefetch | None = None,
-    ) -> ClaimResult:
-        """Claim up to the requested number of leases. See :meth:`WorkLedger.claim`."""
-        ...
-
-    async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
-        """Return when there may be work for ``routes``, or after ``timeout_s`` seconds."""
-        ...
-
-
 TICKET: Final = "redrive"
 """The body of every ticket."""
 

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from redrive.domain.limits import blocks_destination
@@ -20,15 +21,16 @@ class TenantTally(NamedTuple):
     dwell_max_us: int
 
 
-class DestinationTally(NamedTuple):
+@dataclass(slots=True)
+class DestinationTally:
     """One destination's health statistics since the last report."""
 
     destination: str
-    succeeded: int
-    failed: int
-    succeeded_started_at: int | None
+    succeeded: int = 0
+    failed: int = 0
+    succeeded_started_at: int | None = None
     """The latest start time of a successful attempt, in ledger microseconds."""
-    failed_started_at: int | None
+    failed_started_at: int | None = None
     refused: int = 0
     """Number of the failures that were rejected credentials."""
     throttled: int = 0

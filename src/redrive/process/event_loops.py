@@ -1,7 +1,8 @@
-"""Starting asyncio event loops, also in a process that gevent has patched."""
+"""Starting asyncio event loops, also in a process that gevent has patched, and calling into them."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from importlib import import_module
 from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet
@@ -29,6 +30,12 @@ def run_coroutine[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine as ``asyncio.run`` does, without showing its event loop to other greenlets."""
     isolate_event_loops()
     return asyncio.run(main)
+
+
+def call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[..., object], *args: object) -> None:
+    """Schedule a callback from any thread. Do nothing if the loop has closed."""
+    with suppress(RuntimeError):
+        loop.call_soon_threadsafe(callback, *args)
 
 
 def isolate_event_loops() -> None:

@@ -8,6 +8,7 @@ import logging
 import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from redrive.domain.handlers import customer_tenant
@@ -15,6 +16,7 @@ from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
 from redrive.jobs.producer.hooks import Hook
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
+from redrive.process.event_loops import call_in_loop
 from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
@@ -99,7 +101,7 @@ class HookRunner:
         """Call the hooks for each new dead letter during the block. On exit, give pending calls time to finish."""
         dispatcher = asyncio.create_task(self._dispatch())
         try:
-            with subscription(self._hooks, self._notify):
+            with subscription(self._hooks, partial(call_in_loop, self._loop, self._add)):
                 yield
         finally:
             finished = asyncio.create_task(self._queue.join())
@@ -110,10 +112,6 @@ class HookRunner:
                 dispatcher.cancel()
                 if missed := self._pending + self._dropped:
                     _log.error("hooks did not finish for %d dead letters; see: redrive dead list", missed)
-
-    def _notify(self, dead_letter_ref: DeadLetterRef) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has closed
-            self._loop.call_soon_threadsafe(self._add, dead_letter_ref)
 
     def _add(self, dead_letter_ref: DeadLetterRef) -> None:
         if self._pending < MAX_PENDING:

@@ -51,7 +51,6 @@ IMPORTABLE_APP_HINT: Final = (
 _MAIN_MODULES: Final = ("__main__", "__mp_main__")
 """Module names of the main script. ``multiprocessing`` uses the second."""
 _log = logging.getLogger("redrive.worker")
-_child = threading.Event()
 Command = Callable[[int], Sequence[str]]
 """A function that builds a child's command line from the file descriptor that connects it to the parent."""
 KeepLeases = Callable[[subprocess.Popen[bytes], socket.socket], None]
@@ -70,7 +69,7 @@ _own_launch: ChildLaunch | None = None
 
 
 class _IsolatedChild:
-    """A child process and its monitor thread, which calls ``told`` on each state change."""
+    """A child process and its monitor thread, which calls ``on_change`` on each state change."""
 
     def __init__(
         self,
@@ -118,27 +117,21 @@ class _IsolatedChild:
 class IsolatedProcessPool:
     """A pool of up to ``most`` isolated processes, started on demand. They exit when idle or with the parent.
 
-    ``hello`` is the first message to each child, and ``environment`` adds to its environment variables. ``told`` is
-    called, from any thread, when a child changes state. ``keep_leases`` runs in a thread for each child that has work.
+    ``on_change`` is called, from any thread, when a child changes state. ``keep_leases`` runs in a thread for each
+    child that has work.
     """
 
     def __init__(
         self,
-        command: Command,
+        launch: ChildLaunch,
         most: int,
-        *,
-        environment: Mapping[str, str] | None = None,
-        hello: bytes = b"",
-        told: Callable[[], None] = lambda: None,
+        on_change: Callable[[], None] = lambda: None,
         keep_leases: KeepLeases | None = None,
     ) -> None:
         self._keep_leases = keep_leases
-        self._command = command
+        self._launch = launch
         self._max_children = most
-        self._environment = dict(environment or {})
-        self._hello = hello
-        """The startup message sent to each child, which tells it how to load the application."""
-        self._on_change = told
+        self._on_change = on_change
         """Called from a monitor thread when a child becomes ready, claims work or exits."""
         self._children: list[_IsolatedChild] = []
         self._drain_at: float | None = None
@@ -235,9 +228,9 @@ class IsolatedProcessPool:
         with child_socket, contextlib.ExitStack() as cleanup:
             cleanup.enter_context(parent_socket)
             process = subprocess.Popen(  # noqa: S603 - the command is our own
-                list(self._command(child_socket.fileno())),
+                list(self._launch.command(child_socket.fileno())),
                 pass_fds=(child_socket.fileno(),),
-                env={**os.environ, **self._environment},
+                env={**os.environ, **self._launch.environment},
                 stdin=subprocess.DEVNULL,
                 start_new_session=True,
             )
@@ -246,7 +239,7 @@ class IsolatedProcessPool:
             child = _IsolatedChild(process, parent_socket, self._on_change, self._keep_leases)
             cleanup.pop_all()
         with contextlib.suppress(OSError):
-            parent_socket.sendall(self._hello)
+            parent_socket.sendall(self._launch.hello)
         return child
 
     def join(self) -> None:
@@ -314,7 +307,7 @@ def locate_app(application: object) -> AppLocation | None:
 
 
 def create_pool(
-    app: AppInternals, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
+    app: AppInternals, command: Sequence[str] | None, on_change: Callable[[], None], idle_s: float
 ) -> IsolatedProcessPool | None:
     """Create the pool of isolated processes.
 
@@ -329,14 +322,7 @@ def create_pool(
         lease_s=app.worker_settings.lease_s,
         limit_s=max(longest_handler_s(app), DEFAULT_BLOCK_LIMIT_S),
     )
-    return IsolatedProcessPool(
-        launch.command,
-        max_children,
-        environment=launch.environment,
-        hello=launch.hello,
-        told=told,
-        keep_leases=keep_leases,
-    )
+    return IsolatedProcessPool(launch, max_children, on_change, keep_leases)
 
 
 def build_launch(app: AppInternals, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
@@ -348,7 +334,7 @@ def build_launch(app: AppInternals, command: Sequence[str] | None, idle_s: float
     environment = {**child_environment(app), **UNMARKED}
     if command is not None:
         return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], environment)
-    if _own_launch is not None and _child.is_set():
+    if _own_launch is not None:
         return _own_launch._replace(environment=environment)
     settings = app.worker_settings
     jobs = app.job_handlers.values()
@@ -419,17 +405,16 @@ def mark_as_child(hello: bytes = b"") -> None:
     """
     global _own_launch
     _own_launch = ChildLaunch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
-    _child.set()
 
 
 def is_child() -> bool:
     """Return whether this process is a worker's isolated child."""
-    return _child.is_set()
+    return _own_launch is not None
 
 
 def check_not_in_child() -> None:
     """Raise :class:`ConfigError` in an isolated child, where importing the application must not start a worker."""
-    if _child.is_set():
+    if is_child():
         raise ConfigError(
             "importing the application starts a worker",
             hint='move the code that starts the worker under if __name__ == "__main__"',

@@ -5,22 +5,22 @@ import json
 import os
 import select
 import threading
+from collections.abc import Callable
 from typing import Any
 
 from redrive.domain.delivery import LeaseKey, lease_key
-from redrive.domain.ports import ClaimResult, Mechanism, RenewalResult
+from redrive.domain.ports import ClaimResult, RenewalResult, WorkLedger
 from redrive.runtime import isolation
+from redrive.worker.queues.database import DatabaseMechanism
 from redrive.worker.registration import SyncExtend
 
 
-class ReportingMechanism:
-    """Wraps the queue backend in an isolated child process, to tell the parent which leases it holds."""
+class ReportingMechanism(DatabaseMechanism):
+    """The queue backend of an isolated child process, which tells the parent which leases it holds."""
 
-    def __init__(self, inner: Mechanism, solo: int) -> None:
-        """Wrap an isolated child's source of deliveries. ``solo`` is the file descriptor of the parent's socket."""
-        self._inner = inner
-        self.hint, self.wait = inner.hint, inner.wait
-        self._parent_fd = solo
+    def __init__(self, ledger: WorkLedger, random: Callable[[], float], parent_fd: int) -> None:
+        super().__init__(ledger, random)
+        self._parent_fd = parent_fd
         self._reported = False
         self._lock = threading.Lock()
         self._claimed: list[LeaseKey] = []
@@ -29,7 +29,7 @@ class ReportingMechanism:
 
     async def receive(self, worker: int, *arguments: Any, **options: Any) -> ClaimResult:
         """Claim deliveries, and report them to the parent before any can start."""
-        claimed = await self._inner.receive(worker, *arguments, **options)
+        claimed = await super().receive(worker, *arguments, **options)
         if claimed.leases and not self._reported:
             self._reported = True
             notify_parent(self._parent_fd, isolation.WORKED)

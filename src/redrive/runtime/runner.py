@@ -13,7 +13,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Final
 
-from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
+from redrive.domain.ports import ISOLATED_SUFFIX
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
@@ -21,7 +21,7 @@ from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.location import check_still_usable, require_original
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
-from redrive.process.event_loops import isolate_event_loops, loop_factory
+from redrive.process.event_loops import call_in_loop, isolate_event_loops, loop_factory
 from redrive.process.ownership import sharing_running_threads
 from redrive.process.preload import preload_modules
 from redrive.process.threads import to_daemon_thread
@@ -56,6 +56,7 @@ from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_routes import PoolRoutes
+from redrive.worker.queues.database import DatabaseMechanism
 from redrive.worker.queues.url import DATABASE
 from redrive.worker.registration import register_with_retry, run_unless_stopped
 from redrive.worker.siblings import Siblings
@@ -239,9 +240,9 @@ async def _work(
             handlers,
             sync_extend=app.ledger.extend_sync,
             settings=settings,
-            dormant=source.is_dormant,
+            is_dormant=source.is_dormant,
             on_solo=children.on_demand,
-            more=consumers.has_more,
+            has_more_work=consumers.has_more,
             prepare=prepare,
             on_recorded=lambda: duties.on_outcomes(),
             on_blocked=alert_standby(app),
@@ -280,7 +281,7 @@ async def _work_in_child(
     settings, pools, source = replace(app.worker_settings, slots=1, threads=None), pool_routes(app), DatabaseWorker(app)
     wake, siblings = _from_any_thread(lambda: worker.wake()), Siblings.inherited()
     recycler = create_recycler(settings, app.job_handlers, siblings, wake, solo=True)
-    mechanism = ReportingMechanism(source.mechanism, parent_fd)
+    mechanism = ReportingMechanism(app.ledger, app.random, parent_fd)
     async with open_handlers(app, 0, None) as handlers:
         worker = _create_worker(
             app,
@@ -288,8 +289,8 @@ async def _work_in_child(
             handlers,
             sync_extend=partial(mechanism.extend, app.ledger.extend_sync),
             settings=settings,
-            solo=True,
-            more=partial(hooks.has_more, lambda: duties.has_more()),
+            is_isolated_child=True,
+            has_more_work=partial(hooks.has_more, lambda: duties.has_more()),
             pools=pools,
             siblings=siblings,
             recycler=recycler,
@@ -304,19 +305,24 @@ async def _work_in_child(
 
 
 def _create_worker(
-    app: AppInternals, mechanism: Mechanism, handlers: WorkerHandlers, *, solo: bool = False, **options: Any
+    app: AppInternals,
+    mechanism: DatabaseMechanism,
+    handlers: WorkerHandlers,
+    *,
+    is_isolated_child: bool = False,
+    **options: Any,
 ) -> Worker:
     ledger = app.ledger
     return Worker(
         ledger,
         mechanism,
         handlers.by_name,
-        name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
+        name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if is_isolated_child else ""),
         random=app.random,
         sync_check=partial(check_still_usable, ledger),
         grants=[job.grant for job in app.job_handlers.values()],
-        solo=solo,
-        held_s=longest_handler_s(app),
+        is_isolated_child=is_isolated_child,
+        max_handler_s=longest_handler_s(app),
         account=handlers.account,
         hang_ledger=ledger,
         decrypt=lambda lease: app.cipher.decrypt_lease(lease),
@@ -344,11 +350,7 @@ def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:
         for callback in callbacks:
             callback()
 
-    def schedule() -> None:
-        with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(run_all)
-
-    return schedule
+    return partial(call_in_loop, loop, run_all)
 
 
 @contextlib.asynccontextmanager

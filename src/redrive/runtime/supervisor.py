@@ -16,13 +16,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from redrive.runtime.stop_signals import EXIT_INTERRUPTED, StopSignals, stop_signals
 from redrive.worker.siblings import LoadTable
 
 MIN_RESTART_DELAY_S: Final = 0.5
+"""The delay before a first restart. It doubles with each consecutive failure."""
 MAX_RESTART_DELAY_S: Final = 30.0
 MAX_SPAWN_FAILURES: Final = 6
 """Consecutive spawn failures after which a supervisor with no running children exits.
@@ -63,6 +64,7 @@ class _SupervisedWorker:
     """Whether a recycled predecessor has exited since this process started, and may have left new work."""
 
 
+@dataclass(eq=False, repr=False)
 class Supervisor:
     """A parent process that keeps ``count`` workers running until a signal arrives or all have finished.
 
@@ -73,30 +75,17 @@ class Supervisor:
     ``environment`` adds to their environment variables.
     """
 
-    def __init__(
-        self,
-        command: Callable[[int], Sequence[str]],
-        count: int,
-        *,
-        drain_s: float,
-        until_idle: bool = False,
-        report: Callable[[str], None],
-        first_pause_s: float = MIN_RESTART_DELAY_S,
-        linger_s: float = KILL_GRACE_S,
-        pass_fds: Sequence[int] = (),
-        environment: Mapping[str, str] | None = None,
-    ) -> None:
-        self._environment = environment or {}
-        self._command = command
-        self._pass_fds = pass_fds
-        self._children = [_SupervisedWorker(number + 1) for number in range(count)]
-        self._drain_s = drain_s
-        self._until_idle = until_idle
-        self._report = report
-        self._first_pause_s = first_pause_s
-        """The delay before a first restart. It doubles with each consecutive failure."""
-        self._linger_s = linger_s
-        """Seconds after the drain timeout before a child is killed."""
+    command: Callable[[int], Sequence[str]]
+    count: int
+    _: KW_ONLY
+    drain_s: float
+    until_idle: bool = False
+    report: Callable[[str], None]
+    pass_fds: Sequence[int] = ()
+    environment: Mapping[str, str] = frozendict()
+
+    def __post_init__(self) -> None:
+        self._children = [_SupervisedWorker(number + 1) for number in range(self.count)]
         self._signals = StopSignals()
         self._was_drained = False
         """Whether the first signal has been passed on to the children."""
@@ -168,17 +157,17 @@ class Supervisor:
         if self.was_stopped and not self._was_drained:
             self._was_drained = True
             name, count = self._signals.received[0].name, sum(not child.is_retiring for child in self._children)
-            self._report(f"{name}: draining {count} worker{'s' * (count != 1)}; a second Ctrl-C kills them")
+            self.report(f"{name}: draining {count} worker{'s' * (count != 1)}; a second Ctrl-C kills them")
             self._stop()
         if self._signals.is_forced and not self._was_killed:
-            self._report("second Ctrl-C: killing the workers; their leases will expire")
+            self.report("second Ctrl-C: killing the workers; their leases will expire")
             self._kill()
         elif self._kill_at is not None and time.monotonic() >= self._kill_at:
-            self._report("killing a worker that exceeded the drain timeout; its leases will expire")
+            self.report("killing a worker that exceeded the drain timeout; its leases will expire")
             self._kill()
 
     def _stop(self) -> None:
-        self._kill_at = time.monotonic() + self._drain_s + self._linger_s
+        self._kill_at = time.monotonic() + self.drain_s + KILL_GRACE_S
         for child in self._children:
             child.restart_at = None
             if child.process is not None:
@@ -210,14 +199,14 @@ class Supervisor:
             child.restart_at = None
             child.started = now
             child.must_run_again = False
-            shared_fds = (*self._pass_fds, *(() if self._loads is None else (self._loads.fd,)))
+            shared_fds = (*self.pass_fds, *(() if self._loads is None else (self._loads.fd,)))
             environment = os.environ if self._loads is None else self._loads.environment(child.number - 1)
             try:
                 # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
-                    list(self._command(parent_fd)),
+                    list(self.command(parent_fd)),
                     pass_fds=(parent_fd, notice_fd, *shared_fds),
-                    env={**environment, **self._environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
+                    env={**environment, **self.environment, _NOTICE_VARIABLE: f"{os.getpid()}:{notice_fd}"},
                     start_new_session=True,
                 )
             except OSError as exc:  # out of processes, or a deploy is replacing the executable
@@ -243,7 +232,7 @@ class Supervisor:
                 replacement = _SupervisedWorker(child.number)
                 self._children.append(replacement)
                 if replacement not in self._startable_children():
-                    self._report(
+                    self.report(
                         f"worker {child.number} is replaced when one of its {MAX_RETIRING + 1} recycled processes "
                         "finishes its jobs; to avoid this wait, raise --max-jobs or --max-memory"
                     )
@@ -252,7 +241,7 @@ class Supervisor:
         """Forget a recycled child. Its last jobs may have enqueued work after its replacement found none."""
         self._children.remove(retired)
         for child in self._children:
-            if self._until_idle and child.number == retired.number and not child.is_retiring:
+            if self.until_idle and child.number == retired.number and not child.is_retiring:
                 child.must_run_again = True
                 if child.process is None and child.restart_at is None:
                     child.restart_at = 0.0
@@ -263,7 +252,7 @@ class Supervisor:
         if not awaiting_restart or any(child.process for child in self._children):
             return
         if all(child.refused_starts >= MAX_SPAWN_FAILURES for child in awaiting_restart):
-            self._report(f"exiting: no worker is running, and starting one failed {MAX_SPAWN_FAILURES} times in a row")
+            self.report(f"exiting: no worker is running, and starting one failed {MAX_SPAWN_FAILURES} times in a row")
             for child in awaiting_restart:
                 child.restart_at = None
                 child.status = max(child.status, 1)
@@ -287,13 +276,13 @@ class Supervisor:
             exit_text = _describe_exit(returncode)
             if child.is_retiring:
                 if returncode != 0:
-                    self._report(f"recycled worker {child.number} (pid {pid}) {exit_text}")
+                    self.report(f"recycled worker {child.number} (pid {pid}) {exit_text}")
                 self._remove_retired(child)
             elif child.status in FATAL_EXIT_CODES:
-                self._report(f"worker {child.number} (pid {pid}) could not start; stopping all")
+                self.report(f"worker {child.number} (pid {pid}) could not start; stopping all")
                 self._startup_refused = True
                 self._stop()
-            elif self._until_idle and returncode == 0:
+            elif self.until_idle and returncode == 0:
                 child.restart_at = 0.0 if child.must_run_again else None
             else:
                 self._schedule_restart(child, f"(pid {pid}) {exit_text}")
@@ -301,9 +290,9 @@ class Supervisor:
     def _schedule_restart(self, child: _SupervisedWorker, reason: str) -> None:
         now = time.monotonic()
         child.failures = 1 if now - child.started > STABLE_UPTIME_S else child.failures + 1
-        delay_s = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), MAX_RESTART_DELAY_S)
+        delay_s = min(MIN_RESTART_DELAY_S * 2 ** min(child.failures - 1, 10), MAX_RESTART_DELAY_S)
         child.restart_at = now + delay_s
-        self._report(f"worker {child.number} {reason}; starting it again in {delay_s:g} s")
+        self.report(f"worker {child.number} {reason}; starting it again in {delay_s:g} s")
 
 
 class _WakeupSelector(selectors.DefaultSelector):

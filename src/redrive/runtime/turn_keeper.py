@@ -1,7 +1,6 @@
 """The duty that advances locks and sequences after changes other than outcomes, which pass their turns on directly."""
 
 import asyncio
-import contextlib
 import math
 from collections.abc import Callable
 from functools import partial
@@ -13,6 +12,7 @@ from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.turn_reviews import AdvanceResult
+from redrive.process.event_loops import call_in_loop
 from redrive.worker.duties import Duty
 from redrive.worker.maintenance import DutyResult
 
@@ -53,7 +53,7 @@ class TurnKeeper(Duty):
     async def _run(self, final: bool) -> DutyResult:
         loop = asyncio.get_running_loop()
         if self._unsubscribe is None:
-            self._unsubscribe = self._ledger.turn_reviews.subscribe(partial(self._on_request, loop))
+            self._unsubscribe = self._ledger.turn_reviews.subscribe(partial(call_in_loop, loop, self._changed.set))
         self._cancel_timer()
         self._ran_at = loop.time()
         result = await self._ledger.advance_turns()
@@ -67,10 +67,6 @@ class TurnKeeper(Duty):
         if self._unsubscribe is not None:
             self._unsubscribe()
             self._unsubscribe = None
-
-    def _on_request(self, loop: asyncio.AbstractEventLoop) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(self._changed.set)
 
     def _cancel_timer(self) -> None:
         if self._timer is not None:

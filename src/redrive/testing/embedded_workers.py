@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import Iterator
 
 from redrive.errors import Conflict
+from redrive.process.event_loops import call_in_loop
 lazy from redrive.app import Redrive
 lazy from redrive.runtime.embedded import EmbeddedWorker
 
@@ -16,7 +17,7 @@ def suspended(app: Redrive) -> Iterator[None]:
         for worker in list(app._embedded_workers):
             if _can_wait_for(worker):
                 if _suspend(worker):
-                    stack.callback(_resume, worker)
+                    stack.callback(call_in_loop, worker.loop, worker.resume)
             elif app._ledger_pins:
                 raise Conflict(
                     "the sandbox cannot wait for the application's worker to stop from inside an event loop",
@@ -44,8 +45,3 @@ def _suspend(worker: EmbeddedWorker) -> bool:
     if worker.loop.is_running():  # in a TestClient's thread
         return asyncio.run_coroutine_threadsafe(worker.suspend(), worker.loop).result()
     return worker.loop.run_until_complete(worker.suspend())
-
-
-def _resume(worker: EmbeddedWorker) -> None:
-    with contextlib.suppress(RuntimeError):  # its event loop has closed
-        worker.loop.call_soon_threadsafe(worker.resume)

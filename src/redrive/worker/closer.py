@@ -6,6 +6,7 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
 
@@ -43,19 +44,13 @@ _attempt_log = logging.getLogger("redrive.worker.attempts")
 """INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
 
 
+@dataclass(slots=True, eq=False)
 class PendingOutcome:
-    """The lease of an outcome that is not durable yet. Implements ``heartbeat.Held``."""
+    """The lease of an outcome that is not durable yet, which the heartbeat extends. Implements ``HeldLease``."""
 
-    __slots__ = ("key", "lost", "valid_until")
-
-    def __init__(self, key: LeaseKey) -> None:
-        """Wrap a finished attempt's lease, so that the heartbeat extends it until the outcome is recorded.
-
-        The heartbeat sets ``valid_until`` when it extends the lease, and ``lost`` if the worker no longer holds it.
-        """
-        self.key = key
-        self.valid_until = 0.0
-        self.lost = False
+    key: LeaseKey
+    valid_until: float = 0.0
+    lost: bool = False
 
 
 class OutcomeWriter:

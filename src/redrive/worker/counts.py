@@ -1,8 +1,7 @@
 """Counts of attempts since a worker's last report, for metrics and circuit breakers."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -33,24 +32,7 @@ class _Group(NamedTuple):
     times: list[AttemptSample]
 
 
-@dataclass(slots=True)
-class _Health:
-    """A mutable accumulator for the fields of :class:`DestinationTally`."""
-
-    succeeded: int = 0
-    failed: int = 0
-    succeeded_started_at: int = 0
-    failed_started_at: int = 0
-    refused: int = 0
-    throttled: int = 0
-    longest_us: int = 0
-    acknowledged: int = 0
-    unacknowledged: int = 0
-    succeeded_types: tuple[str, ...] = ()
-    failed_types: tuple[str, ...] = ()
-
-
-def _with_type(types: tuple[str, ...], name: str) -> tuple[str, ...]:
+def _with_type(types: Sequence[str], name: str) -> tuple[str, ...]:
     """Add a name to sorted, distinct names. Most destinations have one, for which a set is much more costly."""
     return tuple(sorted({*types, name})) if types else (name,)
 
@@ -100,7 +82,7 @@ class AttemptCounters:
 
     def destinations(self) -> list[DestinationTally]:
         """Return health statistics for each destination that had relevant outcomes."""
-        health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
+        health_by_destination: dict[str, DestinationTally] = {}
         for (handler, destination, *_, event_type), (outcome, times) in self._groups.items():
             is_healthy = is_reported_error(handler, outcome.category) or _health_of(handler, outcome)
             is_delay = outcome.category is Category.RETRY_REQUESTED and is_http_job(handler)
@@ -108,18 +90,18 @@ class AttemptCounters:
             affects_streak = handler == WEBHOOK and (is_healthy is not None or outcome.category in _STREAK_FAILURES)
             if not destination or (is_healthy is None and not (throttled or affects_streak or is_delay)):
                 continue
-            health = health_by_destination[destination]
+            health = health_by_destination.setdefault(destination, DestinationTally(destination))
             last_started_at = max(map(itemgetter(1), times))
             if is_healthy is True:
                 health.succeeded += len(times)
                 health.succeeded_types = _with_type(health.succeeded_types, event_type or handler)
-                health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
+                health.succeeded_started_at = max(health.succeeded_started_at or 0, last_started_at)
             elif is_healthy is False:
                 health.failed += len(times)
                 health.failed_types = _with_type(health.failed_types, event_type or handler)
-                health.failed_started_at = max(health.failed_started_at, last_started_at)
+                health.failed_started_at = max(health.failed_started_at or 0, last_started_at)
             elif is_delay:  # not counted, but a probe without a result would keep all other jobs waiting
-                health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
+                health.succeeded_started_at = max(health.succeeded_started_at or 0, last_started_at)
             if outcome.category is Category.CREDENTIAL_REFUSED:
                 health.refused += len(times)
             if throttled:
@@ -129,23 +111,7 @@ class AttemptCounters:
             elif affects_streak:
                 health.unacknowledged += len(times)
             health.longest_us = max(health.longest_us, max(times)[0])
-        return [
-            DestinationTally(
-                destination,
-                health.succeeded,
-                health.failed,
-                health.succeeded_started_at or None,
-                health.failed_started_at or None,
-                health.refused,
-                health.throttled,
-                health.longest_us,
-                health.acknowledged,
-                health.unacknowledged,
-                health.succeeded_types,
-                health.failed_types,
-            )
-            for destination, health in health_by_destination.items()
-        ]
+        return list(health_by_destination.values())
 
     def jobs(self) -> dict[str, list[JobAttempts]]:
         """Return the attempts of tenants' jobs by destination. Without one, only slow failures can harm other work."""

@@ -51,10 +51,7 @@ async def drain(
     notice = loop.call_later(_QUIET_WAIT_S, lambda: _log_wait(slots, drain_deadline - loop.time()))
     # Stop waiting once no attempt is running, other than those that timed out at least drain_s ago.
     while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
-        slots.freed.clear()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(drain_deadline):
-                await slots.freed.wait()
+        await slots.wait_for_slot(drain_deadline - loop.time())
     notice.cancel()
     if slots.running:
         _log.warning(

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -16,13 +17,13 @@ from redrive.domain.ports import (
     Handler,
     HandlerDefaults,
     LaneDemand,
-    Mechanism,
     ReapResult,
     Unregistered,
     WorkLedger,
 )
 from redrive.errors import LedgerCopied, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.process.event_loops import call_in_loop
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
@@ -40,6 +41,7 @@ from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_priority import PoolPriority
 from redrive.worker.pool_routes import PoolRoutes
+from redrive.worker.queues.database import DatabaseMechanism
 from redrive.worker.reaper import reap
 from redrive.worker.recycling import Recycler
 from redrive.worker.registration import Registration, SyncExtend, run_unless_stopped
@@ -65,22 +67,25 @@ class _PendingClaim(NamedTuple):
     plan: ClaimPlan
 
 
+@dataclass(eq=False, repr=False)
 class Worker:
     """A worker that claims only as many deliveries as it has slots for, so that each can start immediately.
 
     With the ``prefetch`` setting, it also leases short jobs just ahead of its slots: see :class:`Prefetcher`.
 
     Args:
+        mechanism: Claims deliveries, and wakes the worker when more may be due.
         random: Returns a float in [0, 1) for retry jitter.
         sync_extend: Extends leases from the heartbeat thread.
         grants: The retry policy and envelope version for each handler's new jobs.
         sync_check: Raises in the heartbeat thread if the ledger's schema or environment no longer fits this worker.
-        solo: Run only deliveries that need isolation, recording each outcome before starting the next.
+        is_isolated_child: Run only deliveries that need isolation, recording each outcome before starting the next.
         on_solo: Called when a due delivery needs isolation. See :class:`ExclusiveAttempts`.
         account: Groups the leases that one 429 response applies to. Defaults to grouping by destination.
-        held_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
+        max_handler_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
             extended.
-        dormant: Returns whether the worker is only waiting on a broker, and so needs fewer heartbeats.
+        has_more_work: A final check for more work before an idle worker exits.
+        is_dormant: Returns whether the worker is only waiting on a broker, and so needs fewer heartbeats.
         prepare: Called before the worker registers again. See :class:`Registration`.
         webhook_slots: The number of slots that only webhooks use. With 0, webhooks share the regular slots.
         siblings: The other processes of this worker's supervisor, over which long jobs are spread.
@@ -93,85 +98,65 @@ class Worker:
         decrypt: Returns a sensitive lease with its plain payload. Without it, sensitive deliveries wait.
     """
 
-    def __init__(
-        self,
-        ledger: WorkLedger,
-        mechanism: Mechanism,
-        handlers: Mapping[str, Handler],
-        *,
-        name: str,
-        settings: WorkerSettings,
-        random: Callable[[], float],
-        sync_extend: SyncExtend,
-        grants: Sequence[HandlerDefaults] = (),
-        sync_check: Callable[[], None] | None = None,
-        solo: bool = False,
-        on_solo: Callable[[], bool | None] | None = None,
-        account: Account | None = None,
-        held_s: float = DEFAULT_BLOCK_LIMIT_S,
-        more: Callable[[], Awaitable[bool]] | None = None,
-        dormant: Callable[[], bool] = lambda: False,
-        prepare: Callable[[], Awaitable[None]] | None = None,
-        webhook_slots: int = 0,
-        siblings: Siblings | None = None,
-        uses_tickets: bool = False,
-        on_recorded: Callable[[], None] = lambda: None,
-        pools: PoolRoutes | None = None,
-        recycler: Recycler | None = None,
-        hang_ledger: Ledger | None = None,
-        on_blocked: Callable[[], None] = lambda: None,
-        decrypt: Callable[[Lease], Lease] | None = None,
-    ) -> None:
-        self._on_blocked = None if solo else on_blocked
-        self._hang_ledger = hang_ledger
-        self._recycler = recycler
-        self._ledger = ledger
-        self._mechanism = mechanism
-        """Claims deliveries, and wakes the worker when more may be due."""
-        self._settings = settings
-        self._random = random
-        self._sync_extend = sync_extend
-        self._sync_check = sync_check
-        self._is_isolated_child = solo
-        """Whether this process runs only the deliveries that need isolation, one at a time."""
-        self._exclusive_attempts = ExclusiveAttempts(on_solo, settings.lease_s)
-        self._max_handler_s = held_s
-        self._dormant = dormant
-        self._siblings = siblings
-        """The load of the other worker processes under the same supervisor, if there is one."""
-        self._uses_tickets = uses_tickets
-        """Whether waiting for work consumes a broker's wake-up message, which another worker could have used."""
-        self._on_recorded = on_recorded
-        self._has_more_work = more
-        """A final check for more work before an idle worker exits."""
+    ledger: WorkLedger
+    mechanism: DatabaseMechanism
+    handlers: Mapping[str, Handler]
+    _: KW_ONLY
+    name: str
+    settings: WorkerSettings
+    random: Callable[[], float]
+    sync_extend: SyncExtend
+    grants: Sequence[HandlerDefaults] = ()
+    sync_check: Callable[[], None] | None = None
+    is_isolated_child: bool = False
+    on_solo: Callable[[], bool | None] | None = None
+    account: Account | None = None
+    max_handler_s: float = DEFAULT_BLOCK_LIMIT_S
+    has_more_work: Callable[[], Awaitable[bool]] | None = None
+    is_dormant: Callable[[], bool] = lambda: False
+    prepare: Callable[[], Awaitable[None]] | None = None
+    webhook_slots: int = 0
+    siblings: Siblings | None = None
+    uses_tickets: bool = False
+    on_recorded: Callable[[], None] = lambda: None
+    pools: PoolRoutes | None = None
+    recycler: Recycler | None = None
+    hang_ledger: Ledger | None = None
+    on_blocked: Callable[[], None] = lambda: None
+    decrypt: Callable[[Lease], Lease] | None = None
+
+    def __post_init__(self) -> None:
+        self._exclusive_attempts = ExclusiveAttempts(self.on_solo, self.settings.lease_s)
         self._blocked_claim: ClaimResult | None = None
         """The last claim, if all due work was blocked."""
         self._handler_routes = tuple(
-            (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
+            (handler.name, version)
+            for handler in self.handlers.values()
+            for version in sorted(handler.envelope_versions)
         )
-        self._routes: Sequence[tuple[str, int]] = self._handler_routes if pools is None else pools.routes
+        self._routes: Sequence[tuple[str, int]] = self._handler_routes if self.pools is None else self.pools.routes
         """The routes to claim from, which change as pools are discovered."""
-        self._pool_priority = None if pools is None else PoolPriority(pools)
-        pool_names = None if pools is None else settings.pools
-        self._unfitted_slots = settings._unfitted().slots
+        self._pool_priority = None if self.pools is None else PoolPriority(self.pools)
+        pool_names = None if self.pools is None else self.settings.pools
+        self._unfitted_slots = self.settings._unfitted().slots
         self._slots = Slots(
-            settings.slots,
-            ledger,
-            handlers,
+            self.settings.slots,
+            self.ledger,
+            self.handlers,
             close=self._close,
-            emptied=self._on_slots_empty,
-            ended=self._on_attempt_ended,
-            renew=self._renew,
-            random=random,
-            account=account,
-            worker_name=name,
-            child_assigned=self._on_new_room,
-            decrypt=decrypt,
-            spare=0 if solo or webhook_slots else settings.spare,
-            http_only=self._unfitted_slots - settings.slots,
-            webhooks=WebhookSlots(webhook_slots, self._unfitted_slots) if webhook_slots else None,
+            on_empty=self._on_slots_empty,
+            on_attempt_ended=self._on_attempt_ended,
+            renew=lambda: self._heartbeat.renew(),
+            random=self.random,
+            account=self.account,
+            worker_name=self.name,
+            on_child_assigned=self._on_new_room,
+            decrypt=self.decrypt,
+            spare=0 if self.is_isolated_child or self.webhook_slots else self.settings.spare,
+            http_only=self._unfitted_slots - self.settings.slots,
+            webhooks=WebhookSlots(self.webhook_slots, self._unfitted_slots) if self.webhook_slots else None,
         )
-        self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
+        self._planner = ClaimPlanner(self._slots, self._routes, self.settings, self.siblings)
         self._prefetcher = self._planner.prefetcher
         self._has_unconfirmed_prefetch = False
         """Whether a prefetching claim has failed since the last response, and so may have left leases to recover."""
@@ -180,25 +165,31 @@ class Worker:
         self._attempts_started = asyncio.Event()
         self._new_work = asyncio.Event()
         """Set when new work has been announced since the last claim was sent."""
-        self._lease_us = int(settings.lease_s * 1e6)
+        self._lease_us = int(self.settings.lease_s * 1e6)
         self._registration = Registration(
-            lambda: ledger.register_worker(
-                name, self._handler_routes, grants, settings.slots, settings.app_version, webhook_slots, pool_names
+            lambda: self.ledger.register_worker(
+                self.name,
+                self._handler_routes,
+                self.grants,
+                self.settings.slots,
+                self.settings.app_version,
+                self.webhook_slots,
+                pool_names,
             ),
             self._stopping,
-            random,
-            prepare,
+            self.random,
+            self.prepare,
         )
         self._outcome_writer: OutcomeWriter
         self._heartbeat: Heartbeat
         """Both are created after registration, before the first claim."""
         self._fatal_error: BaseException | None = None
         self._claim_task: asyncio.Task[None] | None = None
-        self._claim_failures = FailureStreak("claiming", random)
+        self._claim_failures = FailureStreak("claiming", self.random)
         self._pending_claim: _PendingClaim | None = None
-        self._lanes = Lanes(settings.retry_share)
+        self._lanes = Lanes(self.settings.retry_share)
         """Divides claims among first attempts, retries and replays."""
-        self.burst = Burst(ledger, self._routes, None)
+        self.burst = Burst(self.ledger, self._routes, None)
         """Decides when a worker that exits on idleness has been idle for long enough."""
         self.retired = False
         """Whether all outcomes and the worker's shutdown have been recorded."""
@@ -211,7 +202,7 @@ class Worker:
     @property
     def is_recycling(self) -> bool:
         """Whether the worker has reached a limit on jobs or memory, and claims no more deliveries."""
-        return self._recycler is not None and self._recycler.is_due
+        return self.recycler is not None and self.recycler.is_due
 
     @property
     def has_started(self) -> bool:
@@ -231,7 +222,7 @@ class Worker:
     def wake(self) -> None:
         """Claim as soon as possible, because there may be new work. Call this in the event loop's thread."""
         self._new_work.set()
-        self._mechanism.hint()
+        self.mechanism.hint()
 
     def stop(self) -> None:
         """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
@@ -253,43 +244,38 @@ class Worker:
             return
         # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
         self._outcome_writer = OutcomeWriter(
-            self._ledger, self.number, self._mechanism.hint, self._random, self._on_outcomes_recorded
+            self.ledger, self.number, self.mechanism.hint, self.random, self._on_outcomes_recorded
         )
         loop = asyncio.get_running_loop()
-        self.burst = Burst(self._ledger, self._routes, linger_s)
-
-        def on_version_error(exc: LedgerError) -> None:
-            with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(self._on_schema_mismatch, exc)
-
+        self.burst = Burst(self.ledger, self._routes, linger_s)
         self._heartbeat = Heartbeat(
-            partial(self._registration.extend, self._sync_extend, self._lease_us),
+            partial(self._registration.extend, self.sync_extend, self._lease_us),
             # Order matters: a lease is added to the closer before it leaves its slot.
             lambda: [*self._slots.held_leases(), *self._outcome_writer.pending_leases()],
-            self._settings.lease_s,
-            self._sync_check,
-            on_version_error,
-            self._random,
-            ledger_time=self._ledger.estimate,
-            lives=LoopWatchdog(
-                self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_isolated_child
+            self.settings.lease_s,
+            self.sync_check,
+            partial(call_in_loop, loop, self._on_schema_mismatch),
+            self.random,
+            ledger_time=self.ledger.estimate,
+            is_loop_alive=LoopWatchdog(
+                self.max_handler_s + 2 * self.settings.lease_s, alone=self.is_isolated_child
             ).is_responsive,
-            dormant=self._dormant,
+            is_dormant=self.is_dormant,
         )
         self._heartbeat.start()
         writer_task = self._record_outcomes()
         maintenance_task = asyncio.create_task(maintenance.run())
         exit_condition = ExitCondition(
-            self._ledger,
+            self.ledger,
             self._routes,
-            self._settings,
+            self.settings,
             slots=self._slots,
             planner=self._planner,
-            closer=self._outcome_writer,
+            outcome_writer=self._outcome_writer,
             burst=self.burst,
             until_idle=until_idle,
-            solo=self._is_isolated_child,
-            more=self._has_more_work,
+            is_isolated_child=self.is_isolated_child,
+            has_more_work=self.has_more_work,
         )
         self._claim_task = asyncio.create_task(self._claim(exit_condition))
         load_task = asyncio.create_task(self._publish_load_loop())
@@ -297,20 +283,20 @@ class Worker:
         hang_monitor = None
         try:
             try:
-                if self._hang_ledger is not None and self._slots.stuck.jobs:
+                if self.hang_ledger is not None and self._slots.stuck.jobs:
                     hang_monitor = HangMonitor(
-                        self._hang_ledger,
+                        self.hang_ledger,
                         self._slots,
                         lambda: self.number,
                         self._on_interrupted,
-                        self._on_blocked,
-                        self._settings.lease_s,
+                        None if self.is_isolated_child else self.on_blocked,
+                        self.settings.lease_s,
                     )
                 await asyncio.wait({self._claim_task})
             finally:
                 self.stop()
                 load_task.cancel()
-                drain_deadline = loop.time() + self._settings.drain_s
+                drain_deadline = loop.time() + self.settings.drain_s
                 # If all tasks in the loop were cancelled, restart the closer for the drain.
                 if writer_task.cancelled() or writer_task.cancelling():
                     writer_task = self._record_outcomes()
@@ -320,8 +306,8 @@ class Worker:
                     self._outcome_writer,
                     writer_task,
                     claim=None if request is None else request.claim,
-                    leftover=lambda: self._ledger.leftover(self.number),
-                    drain_s=self._settings.drain_s,
+                    leftover=lambda: self.ledger.leftover(self.number),
+                    drain_s=self.settings.drain_s,
                     drain_deadline=drain_deadline,
                 )
         finally:
@@ -348,7 +334,7 @@ class Worker:
 
     def _on_outcomes_recorded(self) -> None:
         self._slots.freed.set()
-        self._on_recorded()
+        self.on_recorded()
 
     def _on_new_room(self) -> None:
         """Wake the claim loop, because work that the last claim omitted may be able to start."""
@@ -463,22 +449,22 @@ class Worker:
     async def _wait_for_work(self, plan: ClaimPlan, timeout_s: float) -> None:
         """Wait until a delivery may be due, or until a slot is free for work that ``plan`` omitted as too busy."""
         if not plan.omitted:
-            await self._mechanism.wait(self._planner.routes(), timeout_s)
+            await self.mechanism.wait(self._planner.routes(), timeout_s)
         elif self._planner.new_room.is_set():
             return
-        elif plan.omits_jobs and self._uses_tickets:
+        elif plan.omits_jobs and self.uses_tickets:
             # Leave the broker's wake-up messages (tickets) to workers that can run any delivery.
-            await self._wait_for_slot(_STUCK_S)
+            await self._slots.wait_for_slot(_STUCK_S)
         else:
             # Watch for a free slot directly, because the mechanism may postpone a request to wake up.
-            await run_unless_stopped(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
+            await run_unless_stopped(self._planner.new_room, self.mechanism.wait(plan.routes, timeout_s))
 
     async def _publish_load_loop(self) -> None:
         """Keep sharing this process's job count with the other worker processes under the same supervisor.
 
         A process leaves new jobs to less busy ones, so also wake the claim loop when they have caught up.
         """
-        if self._siblings is None:
+        if self.siblings is None:
             return
         try:
             while True:
@@ -493,18 +479,18 @@ class Worker:
                     async with asyncio.timeout(IDLE_PUBLISH_S):
                         await self._attempts_started.wait()
         finally:
-            self._siblings.publish(None)
+            self.siblings.publish(None)
 
     def _publish_load(self) -> None:
         """Tell the other worker processes how many jobs this one runs, or None if they should not leave it any."""
-        if self._siblings is not None:
+        if self.siblings is not None:
             can_claim = (
                 self._heartbeat.healthy
                 and self._outcome_writer.healthy
                 and not self._exclusive_attempts.is_active
                 and len(self._planner.routes()) == len(self._routes)
             )
-            self._siblings.publish(self._slots.jobs if can_claim else None)
+            self.siblings.publish(self._slots.jobs if can_claim else None)
 
     def _send_claim(self, plan: ClaimPlan) -> _PendingClaim:
         self._planner.sent(plan)
@@ -548,27 +534,23 @@ class Worker:
 
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
         """Report a finished attempt to the load tracking and claim planner. After a cleanup job, claim again."""
-        if self._siblings is not None and executor_of(lease.handler) != WEBHOOK:
-            self._siblings.job_ended(duration_s)
+        if self.siblings is not None and executor_of(lease.handler) != WEBHOOK:
+            self.siblings.job_ended(duration_s)
         self._planner.released(lease, duration_s)
-        if self._recycler is not None:
-            self._recycler.attempt_ended(lease.handler)
-            if self._recycler.is_due:
+        if self.recycler is not None:
+            self.recycler.attempt_ended(lease.handler)
+            if self.recycler.is_due:
                 self._prefetcher.return_all()
-        if self._settings.prefetch and not self._is_isolated_child:
+        if self.settings.prefetch and not self.is_isolated_child:
             self._prefetcher.attempt_ended(lease, duration_s)
         if lease.handler == CLEANUP:
-            self._mechanism.hint()  # partitions may have been excluded from the last claim
-
-    def _renew(self) -> None:
-        """Extend this worker's leases now, without waiting for the next heartbeat."""
-        self._heartbeat.renew()
+            self.mechanism.hint()  # partitions may have been excluded from the last claim
 
     def _on_slots_empty(self) -> None:
         """If the worker exits when idle, restart its idle timer and wake the claim loop, now that nothing runs."""
         if self.burst.exits_when_idle:
             self.burst.reset_idle_timer()
-            self._mechanism.hint()
+            self.mechanism.hint()
 
     def _plan_claim(self, claimed_count: int = 0) -> ClaimPlan | None:
         """Plan the next claim, leaving slots for ``claimed_count`` deliveries that are about to start.
@@ -591,7 +573,7 @@ class Worker:
                 routes = self._planner.routes()
                 can_claim = active_count == 0 and self._slots.free > 0 and not outcome_writer.backlog and routes
                 return ClaimPlan(1, routes) if can_claim else None
-        if self._is_isolated_child and outcome_writer.backlog:
+        if self.is_isolated_child and outcome_writer.backlog:
             return None  # a crash in the next attempt must not lose the previous outcome
         if outcome_writer.backlog > 2 * (self._unfitted_slots + self._prefetcher.target) or not outcome_writer.healthy:
             return None
@@ -603,24 +585,17 @@ class Worker:
         True means that slow attempts fill the worker, so the caller may use spare slots for other destinations.
         """
         is_full = self._slots.free <= 0 and self._slots.webhooks is None
-        timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self._is_isolated_child else 0.1
+        timeout_s = _STUCK_S if is_full else EXIT_POLL_INTERVAL_S if self.is_isolated_child else 0.1
         if self._planner.is_pausing:
             is_full, timeout_s = False, PAUSE_S
-        if await self._wait_for_slot(timeout_s):
+        if await self._slots.wait_for_slot(timeout_s):
             return False
         can_claim = self._outcome_writer.healthy and not self._outcome_writer.backlog and self._heartbeat.healthy
-        return is_full and can_claim and not (self._is_isolated_child or self._exclusive_attempts.is_active)
-
-    async def _wait_for_slot(self, timeout_s: float) -> bool:
-        """Wait up to ``timeout_s`` seconds for a slot to be freed, and return whether one was."""
-        self._slots.freed.clear()
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._slots.freed.wait(), timeout_s)
-        return self._slots.freed.is_set()
+        return is_full and can_claim and not (self.is_isolated_child or self._exclusive_attempts.is_active)
 
     async def _receive(self, plan: ClaimPlan) -> ClaimResult:
         """Claim the planned deliveries. If the ledger has lost this worker, register again and return none."""
-        is_isolated = self._is_isolated_child or self._exclusive_attempts.is_next
+        is_isolated = self.is_isolated_child or self._exclusive_attempts.is_next
         if (pools := self._pool_priority) is not None and await pools.discover_first():
             return ClaimResult([], [], more=True)
         if pools is None or is_isolated:
@@ -632,10 +607,10 @@ class Worker:
         # The demand is the claim's size, split among first attempts, retries and replays.
         lane_demand = LaneDemand(1) if is_isolated else self._lanes.wants(plan.size)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
-        on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
+        on_granted = partial(self._slots.grant, lease_clock() + self.settings.lease_s)
         worker = self._outcome_writer.worker = self.number
         try:
-            claim = await self._mechanism.receive(
+            claim = await self.mechanism.receive(
                 worker,
                 plan.routes,
                 lane_demand,
@@ -666,14 +641,14 @@ class Worker:
             if result.expired_leases:
                 self.burst.reset_idle_timer()  # reaped deliveries may be due again soon, so restart the linger time
             if result.expired_leases or result.expired_ages:
-                self._mechanism.hint()
+                self.mechanism.hint()
 
         await reap(
-            self._ledger,
+            self.ledger,
             self._handler_routes,
             self._outcome_writer,
             self._heartbeat.loss_cutoff,
-            self._random,
+            self.random,
             reaped=on_reaped,
         )
 
@@ -685,16 +660,16 @@ class Worker:
         """Write the statistics collected since the last report. This is a maintenance task."""
         stuck = self._slots.stuck
         stuck.scan(self._slots.running.values(), lease_clock())
-        if stuck.long_count and self._settings._overflow_slots:
+        if stuck.long_count and self.settings._overflow_slots:
             self._planner.new_room.set()
         worker_report = self.tally.drain_report()
         if worker_report is not None:
-            await self._ledger.report(self.number, worker_report, self._settings.breaker)
+            await self.ledger.report(self.number, worker_report, self.settings.breaker)
 
     def keep_leftover_leases(self, open_ledger: Callable[[], Ledger]) -> None:
         """Keep the leases of the threads that are still running after :meth:`run` has ended."""
-        limit_s = max(self._max_handler_s, DEFAULT_BLOCK_LIMIT_S)
-        keep_leases(self._slots.abandoned, open_ledger, self.number, self._settings.lease_s, limit_s)
+        limit_s = max(self.max_handler_s, DEFAULT_BLOCK_LIMIT_S)
+        keep_leases(self._slots.abandoned, open_ledger, self.number, self.settings.lease_s, limit_s)
 
     async def _shut_down(self, tasks: set[asyncio.Task[None]], drain_deadline: float, *, recorded: bool) -> None:
         """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.
@@ -713,7 +688,7 @@ class Worker:
                 with contextlib.suppress(RedriveError, TimeoutError):
                     async with asyncio.timeout_at(final_deadline):
                         await self.report()
-                        await self._ledger.retire_worker(self.number)
+                        await self.ledger.retire_worker(self.number)
                         self.retired = True
 
         # A cancelled job's slow cleanup must not use up the time to retire, or the worker would count as lost.

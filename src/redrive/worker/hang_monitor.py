@@ -90,6 +90,7 @@ class _Observation:
         self.sample, self.sampled_at, self.sampled_s = sample or previous, now, age_s
 
 
+@dataclass(eq=False, repr=False)
 class HangMonitor:
     """Watches the attempts in ``slots`` until :meth:`stop`. Create and stop it in the event loop's thread.
 
@@ -99,22 +100,15 @@ class HangMonitor:
     logged.
     """
 
-    def __init__(
-        self,
-        ledger: Ledger,
-        slots: Slots,
-        worker: Callable[[], int],
-        on_interrupted: Callable[[], None],
-        on_blocked: Callable[[], None] | None = None,
-        lease_s: float = math.inf,
-    ) -> None:
-        self._lease_s = lease_s
-        self._on_blocked = on_blocked
-        self._ledger = ledger
-        self._slots = slots
-        self._jobs = slots.stuck.jobs
-        self._worker = worker
-        self._on_interrupted = on_interrupted
+    ledger: Ledger
+    slots: Slots
+    worker: Callable[[], int]
+    on_interrupted: Callable[[], None]
+    on_blocked: Callable[[], None] | None = None
+    lease_s: float = math.inf
+
+    def __post_init__(self) -> None:
+        self._jobs = self.slots.stuck.jobs
         self._loop, self._loop_thread = asyncio.get_running_loop(), ThreadHandle()
         self._unanswered_pings = 0
         self._observations: dict[RunningAttempt, _Observation] = {}
@@ -134,7 +128,7 @@ class HangMonitor:
     def _run(self) -> None:
         failures = FailureStreak("checking for hung handlers", lambda: 0.5, logging.WARNING)
         while True:
-            with watch_gil(self._slots, TICK_S, self._lease_s):
+            with watch_gil(self.slots, TICK_S, self.lease_s):
                 self._stopping.wait(TICK_S)
             if self._stopping.is_set():
                 return
@@ -150,27 +144,27 @@ class HangMonitor:
         """Stop the attempts that an operator has interrupted, then sample and report the others."""
         self._observations = {
             entry: self._observations.get(entry) or _Observation()
-            for entry in self._slots.running.copy().values()
+            for entry in self.slots.running.copy().values()
             if entry.started and not entry.interrupted and entry.lease.handler in self._jobs
         }
         if self._reported:
-            keys = self._ledger.peek_sync(lambda tx: find_interrupted(tx, self._reported.keys()))
+            keys = self.ledger.peek_sync(lambda tx: find_interrupted(tx, self._reported.keys()))
             if interrupted := [entry for entry in self._observations if entry.key in keys]:
                 self._interrupt(interrupted)
         self._interrupter.run_once(is_loop_blocked=self._unanswered_pings > 0)
-        self._slots.stuck.set_abandoned(self._interrupter.counts())
+        self.slots.stuck.set_abandoned(self._interrupter.counts())
         if self._observations:
             self._count_blocking_ticks()
             self._unanswered_pings += 1
             self._loop.call_soon_threadsafe(self._on_ping)
             self._sample_due()
         self._report([sample for item in self._observations.items() if (sample := self._assess(*item))])
-        if self._on_blocked is not None and AttemptActivity.BLOCKING in self._reported.values():
-            self._on_blocked()
+        if self.on_blocked is not None and AttemptActivity.BLOCKING in self._reported.values():
+            self.on_blocked()
 
     def _count_blocking_ticks(self) -> None:
         """Find the attempt that holds the event loop. One that yields only every few seconds blocks it too."""
-        is_late = self._unanswered_pings > 0 and self._on_blocked is not None
+        is_late = self._unanswered_pings > 0 and self.on_blocked is not None
         for entry, observation in self._observations.items():
             is_blocking = is_late and entry.task is not None and runs_on_loop(entry.task)
             ticks = observation.blocking_ticks + (1 if is_blocking else -1)
@@ -184,7 +178,7 @@ class HangMonitor:
             entry
             for entry, observation in self._observations.items()
             if running_s(entry) >= observation.sampled_s + _SAMPLE_S
-            or (observation.sample is None and self._slots.stuck.is_past_timeout(entry))
+            or (observation.sample is None and self.slots.stuck.is_past_timeout(entry))
         ]
         calls = calls_by_guard() if due else {}
         for entry in sorted(due, key=lambda entry: self._observations[entry].sampled_at)[:_MAX_SAMPLES_PER_TICK]:
@@ -206,7 +200,7 @@ class HangMonitor:
         has_timeout = self._jobs[handler].timeout_of(entry.lease) is not None
         if observation.blocking_ticks >= _BLOCKING_TICKS:
             activity = AttemptActivity.BLOCKING
-        elif entry in self._slots.stuck.entries or (not awaits_loop and self._slots.stuck.is_past_timeout(entry)):
+        elif entry in self.slots.stuck.entries or (not awaits_loop and self.slots.stuck.is_past_timeout(entry)):
             activity = AttemptActivity.PAST_TIMEOUT
         elif awaits_loop and self._unanswered_pings > _BLOCKED_TICKS and not entry.is_stalled:
             observation.active_s = age_s
@@ -241,8 +235,8 @@ class HangMonitor:
     def _history(self, handler: str) -> Mapping[int, int]:
         read_at, histogram = self._histories.get(handler, (-math.inf, {}))
         if time.monotonic() > read_at + _HISTORY_CACHE_S:
-            span = PeriodRange.ending_at(self._ledger.estimate(), 7 * DAY)
-            histogram = self._ledger.peek_sync(lambda tx: read_history(tx, span, handler))[0].histogram
+            span = PeriodRange.ending_at(self.ledger.estimate(), 7 * DAY)
+            histogram = self.ledger.peek_sync(lambda tx: read_history(tx, span, handler))[0].histogram
             self._histories[handler] = time.monotonic(), histogram
         return histogram
 
@@ -251,14 +245,14 @@ class HangMonitor:
         activities = {sample.key: sample.activity for sample in samples}
         self._ticks_since_report += 1
         if activities != self._reported or (samples and self._ticks_since_report >= _REPORT_TICKS):
-            self._ledger.transact_sync(lambda tx, now: record_samples(tx, now, self._worker(), samples), "report")
+            self.ledger.transact_sync(lambda tx, now: record_samples(tx, now, self.worker(), samples), "report")
             self._reported, self._ticks_since_report = activities, 0
 
     def _interrupt(self, entries: Sequence[RunningAttempt]) -> None:
         calls, handlers = calls_by_guard(), {entry.lease.handler for entry in entries}
         # Jobs that were claimed behind the hang would otherwise start, and hang, although their handler is now paused.
         unstarted = [
-            entry for entry in self._slots.held_leases() if entry.lease.handler in handlers and entry.withdraw()
+            entry for entry in self.slots.held_leases() if entry.lease.handler in handlers and entry.withdraw()
         ]
         for entry in unstarted:
             entry.lost = True
@@ -269,6 +263,6 @@ class HangMonitor:
             _log.warning("%s: an operator interrupted handler %s", to_text("dlv", entry.lease.delivery_id), handler)
             if (task := entry.task) is not None:
                 self._interrupter.add(handler, self._jobs[handler].package, task, calls.get(entry, ()))
-        self._slots.stuck.set_abandoned(self._interrupter.counts())  # before the freed slots are filled
-        self._loop.call_soon_threadsafe(self._slots.release_interrupted, entries, unstarted)
-        self._loop.call_soon_threadsafe(self._on_interrupted)
+        self.slots.stuck.set_abandoned(self._interrupter.counts())  # before the freed slots are filled
+        self._loop.call_soon_threadsafe(self.slots.release_interrupted, entries, unstarted)
+        self._loop.call_soon_threadsafe(self.on_interrupted)

@@ -10,6 +10,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from operator import itemgetter
 from typing import Final, Protocol
 
@@ -33,9 +34,6 @@ def _clock_offset(ledger_us: int) -> float:
     return ledger_us / 1e6 - lease_clock()
 
 
-MAX_INTERVAL_S: Final = MAX_HEARTBEAT_INTERVAL_S
-
-
 class HeldLease(Protocol):
     """A lease that this worker holds."""
 
@@ -45,50 +43,37 @@ class HeldLease(Protocol):
     lost: bool
 
 
+@dataclass(eq=False, repr=False)
 class Heartbeat:
     """A thread that extends the leases in ``held()`` every ``min(lease_s / 3, MAX_HEARTBEAT_INTERVAL_S)`` seconds.
 
-    Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while ``lives()``
-    is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
-    about every ``MAX_INTERVAL_S`` seconds.
+    Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while
+    ``is_loop_alive()`` is False. ``ledger_time()`` estimates ledger time in microseconds. A ``is_dormant()`` worker
+    without leases beats only about every ``MAX_HEARTBEAT_INTERVAL_S`` seconds.
 
     After each heartbeat, ``check()`` may raise ``LedgerVersion``, ``EnvironmentMismatch`` or ``LedgerCopied``. The
-    thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
+    thread then calls ``on_version_error(error)`` once and keeps extending leases while the worker drains.
     """
 
-    def __init__(
-        self,
-        extend: Callable[[list[LeaseKey]], RenewalResult],
-        held: Callable[[], Sequence[HeldLease]],
-        lease_s: float,
-        check: Callable[[], None] | None = None,
-        refused: Callable[[LedgerError], None] | None = None,
-        random: Callable[[], float] = lambda: 0.5,
-        *,
-        ledger_time: Callable[[], int] = lambda: 0,
-        lives: Callable[[], bool] = lambda: True,
-        dormant: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """Prepare a thread that calls ``extend`` to renew the leases that ``held()`` returns.
+    extend: Callable[[list[LeaseKey]], RenewalResult]
+    held: Callable[[], Sequence[HeldLease]]
+    lease_s: float
+    check: Callable[[], None] | None = None
+    on_version_error: Callable[[LedgerError], None] | None = None
+    random: Callable[[], float] = lambda: 0.5
+    _: KW_ONLY
+    ledger_time: Callable[[], int] = lambda: 0
+    is_loop_alive: Callable[[], bool] = lambda: True
+    is_dormant: Callable[[], bool] = lambda: False
 
-        ``check`` verifies the ledger's schema version, and ``refused`` receives its error. ``lives`` reports whether
-        the event loop responds, and ``dormant`` whether the worker is only waiting on a broker.
-        """
-        self._extend = extend
-        self._held = held
-        self._lease_s = lease_s
-        self._check = check
-        self._on_version_error = refused
-        self._is_loop_alive = lives
-        self._is_dormant = dormant
-        self._interval_s = heartbeat_interval_s(lease_s)
-        self._failures = FailureStreak("heartbeat", random, logging.WARNING)
+    def __post_init__(self) -> None:
+        self._interval_s = heartbeat_interval_s(self.lease_s)
+        self._failures = FailureStreak("heartbeat", self.random, logging.WARNING)
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""
         self._grace_s = 1.25 * self._interval_s
         """Seconds within which every live worker completes a heartbeat: one interval plus a margin."""
-        self._ledger_time = ledger_time
-        started_us = ledger_time()
+        started_us = self.ledger_time()
         self._before_start_us = started_us - round(self._grace_s * 1e6)
         """The ledger time one full heartbeat period before this worker started."""
         self._last_beat_at = lease_clock()
@@ -152,19 +137,19 @@ class Heartbeat:
 
     def run_once(self) -> None:
         """Send one heartbeat, update the health state and check the schema version."""
-        if not self._is_loop_alive():
+        if not self.is_loop_alive():
             return
         # A worker that only waits on a broker and has no leases to extend needs fewer heartbeats.
         if (
-            self._is_dormant()
+            self.is_dormant()
             and self.healthy
-            and not self._held()
-            and lease_clock() < self._last_beat_at + 0.9 * MAX_INTERVAL_S
+            and not self.held()
+            and lease_clock() < self._last_beat_at + 0.9 * MAX_HEARTBEAT_INTERVAL_S
         ):
             self._last_skip_at = lease_clock()
             return
         offset_s = _clock_offset(
-            self._ledger_time()
+            self.ledger_time()
         )  # sample first, so the next heartbeat detects a jump during this one
         try:
             self.beat()
@@ -195,29 +180,29 @@ class Heartbeat:
         self._failures.record_success()
 
     def _check_schema(self) -> None:
-        if self._check is None:
+        if self.check is None:
             return
         try:
-            self._check()
+            self.check()
         except (LedgerVersion, EnvironmentMismatch, LedgerCopied) as exc:
-            self._check = None
-            if self._on_version_error is not None:
-                self._on_version_error(exc)
+            self.check = None
+            if self.on_version_error is not None:
+                self.on_version_error(exc)
         except Exception as exc:
             _log.debug("the ledger's schema could not be checked: %s", exc)
 
     def beat(self) -> None:
         """Extend every lease that is held now, and mark those that turn out to be lost."""
         started_at = lease_clock()
-        held_leases = self._held()
+        held_leases = self.held()
         # A lease's key is (seq, fencing token, start time), where seq is the delivery's row key.
         # A seq appears twice if it was claimed again after reaping or a failover. Only its latest lease can be valid.
         newest_keys = {key[0]: key for key in sorted((entry.key for entry in held_leases), key=_START_AND_FENCE)}
-        lost, untouched = self._extend(list(newest_keys.values()))
+        lost, untouched = self.extend(list(newest_keys.values()))
         for entry in held_leases:
             seq = entry.key[0]
             if seq in lost or entry.key != newest_keys[seq]:
                 entry.lost = True
             # An untouched lease is still held, but was not extended because another transaction had locked it.
             elif seq not in untouched:
-                entry.valid_until = started_at + self._lease_s
+                entry.valid_until = started_at + self.lease_s

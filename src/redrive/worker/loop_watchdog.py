@@ -1,7 +1,6 @@
 """Detection of a blocked event loop, so that a hung worker does not keep its leases forever."""
 
 import asyncio
-import contextlib
 import logging
 import os
 import sys
@@ -9,6 +8,8 @@ import threading
 import time
 import traceback
 from typing import Final
+
+from redrive.process.event_loops import call_in_loop
 
 DEFAULT_BLOCK_LIMIT_S: Final = 600.0
 """Seconds that a handler without a timeout may block the event loop."""
@@ -37,8 +38,7 @@ class LoopWatchdog:
         now = time.monotonic()
         if self._ping_sent_at is None:
             self._ping_sent_at, self._reported = now, False
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._on_ping)
+            call_in_loop(self._loop, self._on_ping)
             return True
         if now <= self._ping_sent_at + self._timeout_s:
             return True

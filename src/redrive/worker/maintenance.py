@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.ledger.maintenance.signals import WorkSignal
+from redrive.process.event_loops import call_in_loop
 from redrive.process.threads import DaemonExecutor
 from redrive.worker.failures import FailureStreak
 
@@ -163,12 +164,7 @@ async def _wait_for_work(job: MaintenanceTask, pause_s: float) -> None:
         await _wait(pause_s, job.urgent)
         return
     loop, woken = asyncio.get_running_loop(), job.urgent or asyncio.Event()
-
-    def on_work() -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(woken.set)
-
-    with job.watch(job.has_work, job.every_s, on_work) as is_watched:
+    with job.watch(job.has_work, job.every_s, partial(call_in_loop, loop, woken.set)) as is_watched:
         await _wait(max(pause_s, _WATCHED_INTERVAL_S) if is_watched else pause_s, woken)
 
 

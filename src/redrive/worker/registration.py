@@ -1,13 +1,13 @@
 """Worker registration, with retries that a shutdown can interrupt, and again after a failover has lost it."""
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import RenewalResult, Unregistered
 from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
+from redrive.process.event_loops import call_in_loop
 from redrive.worker.failures import backoff
 
 SyncExtend = Callable[[int, list[LeaseKey], int], RenewalResult]
@@ -94,8 +94,7 @@ class Registration:
         try:
             return sync_extend(number, leases, lease_us)
         except Unregistered:
-            with contextlib.suppress(RuntimeError):  # the loop has closed
-                self._loop.call_soon_threadsafe(self._start_renewal, number)
+            call_in_loop(self._loop, self._start_renewal, number)
             return RenewalResult({seq for seq, _, _ in leases})
 
     def _start_renewal(self, lost: int) -> None:

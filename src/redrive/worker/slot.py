@@ -3,8 +3,9 @@
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
 
-from redrive.domain.delivery import Lease, lease_key
+from redrive.domain.delivery import Lease, LeaseKey, lease_key
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.process.thread_handle import ThreadHandle
@@ -12,78 +13,50 @@ from redrive.worker.heartbeat import lease_clock
 from redrive.worker.live_stack import StackSample
 
 
-def _do_nothing() -> None:
-    pass
-
-
+@dataclass(slots=True, eq=False, repr=False)
 class RunningAttempt(LeaseGuard):
     """A lease that occupies a slot, and the progress of its attempt. Several attempts may share a ``lock``."""
 
-    __slots__ = (
-        "_cpu_start_s",
-        "_lock",
-        "_thread",
-        "_withdrawn",
-        "dropped",
-        "interrupted",
-        "is_long",
-        "is_stalled",
-        "is_stopping",
-        "key",
-        "lease",
-        "lost",
-        "occupied",
-        "on_child_assigned",
-        "on_unknown",
-        "progress_reports",
-        "sample_child",
-        "seen_at",
-        "started",
-        "stop_child",
-        "task",
-        "valid_until",
-        "worker_name",
-    )
+    lease: Lease
+    valid_until: float
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    worker_name: str | None = None
+    on_child_assigned: Callable[[], None] = lambda: None
+    """Tells the worker that an isolated job has stopped waiting for a child process."""
+    key: LeaseKey = field(init=False)
+    lost: bool = False
+    """Whether this worker is known to have lost the lease."""
+    on_unknown: OnUnknown | None = None
+    """The retry policy's rule for unknown outcomes. Set only if an earlier attempt may have taken effect."""
+    started: bool = False
+    dropped: bool = False
+    """Whether the worker itself cancelled the task."""
+    occupied: Awaitable[object] | None = None
+    """A timed-out thread that is still running. The lease is kept until it returns."""
+    task: asyncio.Task[None] | None = None
+    seen_at: float | None = None
+    """When a periodic scan first saw the started attempt, in monotonic seconds."""
+    is_long: bool = False
+    is_stalled: bool = False
+    is_stopping: bool = False
+    interrupted: bool = False
+    """Whether an operator has ended the attempt and recorded its outcome."""
+    progress_reports: int = 0
+    sample_child: Callable[[], StackSample | None] | None = None
+    """Samples the stack of an attempt that runs in a child process."""
+    stop_child: Callable[[], None] | None = None
+    """Tells that child process that its worker is shutting down."""
+    _thread: ThreadHandle | None = None
+    _cpu_start_s: float = 0.0
+    _withdrawn: bool = False
+    """Whether the worker has prevented the attempt from starting."""
 
-    def __init__(
-        self, lease: Lease, valid_until: float, lock: threading.Lock | None = None, worker_name: str | None = None
-    ) -> None:
-        self.lease = lease
-        self.key = lease_key(lease)
-        self.valid_until = valid_until
-        self.worker_name: str | None = worker_name
-        self.lost = False
-        """Whether this worker is known to have lost the lease."""
-        self.on_unknown: OnUnknown | None = None
-        """The retry policy's rule for unknown outcomes. Set only if an earlier attempt may have taken effect."""
-        self.started = False
-        self.dropped = False
-        """Whether the worker itself cancelled the task."""
-        self.occupied: Awaitable[object] | None = None
-        """A timed-out thread that is still running. The lease is kept until it returns."""
-        self.task: asyncio.Task[None] | None = None
-        self.seen_at: float | None = None
-        """When a periodic scan first saw the started attempt, in monotonic seconds."""
-        self.is_long = self.is_stalled = False
-        self.is_stopping: bool = False
-        self.interrupted = False
-        """Whether an operator has ended the attempt and recorded its outcome."""
-        self.progress_reports = 0
-        self.sample_child: Callable[[], StackSample | None] | None = None
-        """Samples the stack of an attempt that runs in a child process."""
-        self.stop_child: Callable[[], None] | None = None
-        """Tells that child process that its worker is shutting down."""
-        self.on_child_assigned: Callable[[], None] = _do_nothing
-        """Tells the worker that an isolated job has stopped waiting for a child process."""
-        self._thread: ThreadHandle | None = None
-        self._cpu_start_s = 0.0
-        self._lock = lock or threading.Lock()
-        self._withdrawn = False
-        """Whether the worker has prevented the attempt from starting."""
+    def __post_init__(self) -> None:
+        self.key = lease_key(self.lease)
 
     def start(self) -> None:
         """Mark the attempt as started, so that it counts against the retry budget. Raise if it was withdrawn."""
-        with self._lock:
+        with self.lock:
             if self._withdrawn:
                 raise Withdrawn
             self.started = True
@@ -103,7 +76,7 @@ class RunningAttempt(LeaseGuard):
 
         This is atomic with respect to :meth:`start` in another thread.
         """
-        with self._lock:
+        with self.lock:
             if self.started or self._withdrawn:
                 return False
             self._withdrawn = True

@@ -1,12 +1,13 @@
 """Execution of leased deliveries in a worker's slots."""
 
 import asyncio
+import contextlib
 import logging
 import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Final
 
 from redrive import logs, tracing
@@ -46,72 +47,61 @@ _AWAITING_KEY: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
 _log = logging.getLogger("redrive.worker")
 
 
+@dataclass(eq=False, repr=False)
 class Slots:
     """A pool of ``count`` regular and ``spare`` extra slots, each running one attempt in a task.
 
-    ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
+    ``close`` receives each outcome to record, and ``on_empty`` is called when the last attempt finishes. ``renew`` is a
     blocking call that extends all leases in :meth:`held_leases`. ``random`` returns a float in [0, 1) for retry jitter.
-    ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
-    use those slots instead of the regular ones. HTTP jobs fill the ``http_only`` slots before the regular ones.
-    ``child_assigned`` is called when an isolated job gets its child process. ``decrypt`` opens a sensitive lease.
+    ``on_attempt_ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``,
+    webhooks use those slots instead of the regular ones. HTTP jobs fill the ``http_only`` slots before the regular
+    ones. ``on_child_assigned`` is called when an isolated job gets its child process. ``decrypt`` opens a sensitive
+    lease.
     """
 
-    def __init__(
-        self,
-        count: int,
-        ledger: WorkLedger,
-        handlers: Mapping[str, Handler],
-        *,
-        close: Callable[[AttemptCompletion], None],
-        emptied: Callable[[], None],
-        renew: Callable[[], None],
-        random: Callable[[], float],
-        account: Account | None,
-        spare: int = 0,
-        http_only: int = 0,
-        webhooks: WebhookSlots | None = None,
-        ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
-        worker_name: str | None = None,
-        child_assigned: Callable[[], None] = lambda: None,
-        decrypt: Callable[[Lease], Lease] | None = None,
-    ) -> None:
-        self._decrypt = decrypt
-        self._on_child_assigned = child_assigned
-        self._worker_name = worker_name
-        self._count = count
-        self._spare = spare
-        """Extra slots for other destinations when slow ones occupy all ``count`` regular slots."""
-        self.webhooks = webhooks
+    count: int
+    ledger: WorkLedger
+    handler_by_name: Mapping[str, Handler]
+    _: KW_ONLY
+    close: Callable[[AttemptCompletion], None]
+    """Queues an attempt's outcome to be recorded in the ledger."""
+    on_empty: Callable[[], None]
+    renew: Callable[[], None]
+    random: Callable[[], float]
+    account: Account | None
+    spare: int = 0
+    """Extra slots for other destinations when slow ones occupy all ``count`` regular slots."""
+    http_only: int = 0
+    """The slots that Python jobs have given up to fit a connection pool, which HTTP jobs do not use."""
+    webhooks: WebhookSlots | None = None
+    on_attempt_ended: Callable[[Lease, float], None] = lambda lease, duration_s: None
+    worker_name: str | None = None
+    on_child_assigned: Callable[[], None] = lambda: None
+    decrypt: Callable[[Lease], Lease] | None = None
+
+    def __post_init__(self) -> None:
         self._webhook_count = 0
-        self.http_only = http_only
-        """The slots that Python jobs have given up to fit a connection pool, which HTTP jobs do not use."""
         self._http_job_count = 0
-        self._ledger = ledger
-        self._handlers = dict(handlers)
         self.processes: dict[str, ProcessSlots] = {
-            name: slots for name, handler in handlers.items() if (slots := getattr(handler, "process_slots", None))
+            name: slots
+            for name, handler in self.handler_by_name.items()
+            if (slots := getattr(handler, "process_slots", None))
         }
         """The slots of each handler that uses forked processes instead of the regular slots."""
         self._forked_count = 0
         for process_slots in self.processes.values():
-            process_slots.on_added = child_assigned
-        self._close = close
-        """Queues an attempt's outcome to be recorded in the ledger."""
-        self._on_empty = emptied
-        self._on_attempt_ended = ended
-        self._renew = renew
+            process_slots.on_added = self.on_child_assigned
         self._renewal: asyncio.Task[None] | None = None
-        self._random = random
-        self._blocks = BlockedDestinations(account)
+        self._blocks = BlockedDestinations(self.account)
         """The destinations that are rate limiting this worker."""
         self._granted: dict[LeaseKey, RunningAttempt] = {}
         """Leases that have been granted but not yet started by the event loop."""
         self.running: dict[LeaseKey, RunningAttempt] = {}
-        self.stuck = StuckAttempts(handlers, count)
+        self.stuck = StuckAttempts(self.handler_by_name, self.count)
         """The attempts that are still running after their timeout."""
         self.abandoned: list[RunningAttempt] = []
         """The attempts that outlasted the drain."""
-        self.long_ended: deque[tuple[RunningAttempt, float]] = deque(maxlen=count)
+        self.long_ended: deque[tuple[RunningAttempt, float]] = deque(maxlen=self.count)
         """The latest jobs that ran for ``LONG_ATTEMPT_S`` or more, with their durations. One may have held the GIL."""
         self.freed = asyncio.Event()
         self._low_water_reached = asyncio.Event()
@@ -125,7 +115,7 @@ class Slots:
     def free(self) -> int:
         """The number of free regular slots. Attempts stuck past their timeout or in webhook slots do not use one."""
         in_other_slots = self.in_webhook_slots + min(self._http_job_count, self.http_only) + self._forked_count
-        return self._count - len(self.running) + len(self.stuck.entries) + in_other_slots
+        return self.count - len(self.running) + len(self.stuck.entries) + in_other_slots
 
     @property
     def free_http_only(self) -> int:
@@ -154,7 +144,7 @@ class Slots:
         excluded if it occupies at least as many slots as remain. Only half of the remaining slots are offered, to leave
         some for the next destination.
         """
-        available = self.free + self._spare
+        available = self.free + self.spare
         if available <= 0:
             return 0, []
         running_counts = Counter((entry.lease.handler, entry.lease.destination) for entry in self.running.values())
@@ -164,6 +154,13 @@ class Slots:
     def busy(self) -> bool:
         """Whether any attempt is running."""
         return bool(self.running)
+
+    async def wait_for_slot(self, timeout_s: float) -> bool:
+        """Wait up to ``timeout_s`` seconds for a slot to be freed, and return whether one was."""
+        self.freed.clear()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.freed.wait(), timeout_s)
+        return self.freed.is_set()
 
     async def wait_until_at_most(self, count: int, within_s: float) -> None:
         """Wait up to ``within_s`` seconds until at most ``count`` attempts are running."""
@@ -188,8 +185,7 @@ class Slots:
         """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
         lock = threading.Lock()
         for lease in leases:
-            entry = RunningAttempt(lease, valid_until, lock, self._worker_name)
-            entry.on_child_assigned = self._on_child_assigned
+            entry = RunningAttempt(lease, valid_until, lock, self.worker_name, self.on_child_assigned)
             self._granted[entry.key] = entry
 
     def discard_unstarted(self) -> None:
@@ -285,11 +281,11 @@ class Slots:
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
-        self._on_attempt_ended(entry.lease, duration_s)
+        self.on_attempt_ended(entry.lease, duration_s)
         if len(self.running) <= self._low_water_mark:
             self._low_water_reached.set()
         if not self.running:
-            self._on_empty()
+            self.on_empty()
 
     async def _execute(self, entry: RunningAttempt) -> None:
         """Run one attempt, queue its outcome for recording and free its slot.
@@ -329,10 +325,10 @@ class Slots:
         """
         lease = entry.lease
         if is_encrypted(lease.content_type):
-            if self._decrypt is None:
+            if self.decrypt is None:
                 return _AWAITING_KEY
             try:
-                lease = self._decrypt(lease)
+                lease = self.decrypt(lease)
             except (RedriveError, Undecodable) as exc:
                 _log.error("cannot decrypt a sensitive delivery of handler %s: %s", lease.handler, exc)
                 if not isinstance(exc, Undecodable):
@@ -342,8 +338,8 @@ class Slots:
                 lease = SensitiveLease._make(lease)  # a failure callback runs without its job's corrupt arguments
             IS_SENSITIVE.set(True)
         if lease.ambiguous:
-            entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
-        handler = self._handlers[executor_of(lease.handler)]
+            entry.on_unknown = (await self.ledger.policy(lease.policy_version)).on_unknown
+        handler = self.handler_by_name[executor_of(lease.handler)]
         outcome = await handler.execute(lease, entry)
         while outcome is None and await self._confirm_lease(entry):
             outcome = await handler.execute(lease, entry)
@@ -365,7 +361,7 @@ class Slots:
             if entry.holds():
                 return True
             if self._renewal is None:
-                self._renewal = asyncio.create_task(to_daemon_thread(self._renew))
+                self._renewal = asyncio.create_task(to_daemon_thread(self.renew))
                 self._renewal.add_done_callback(self._on_renewed)
             await asyncio.shield(self._renewal)
         return entry.holds()
@@ -384,9 +380,9 @@ class Slots:
             self.failures += 1
             if self._blocks.record_outcome(lease, outcome):
                 self._throttle(entry)
-            jitter = self._random()
+            jitter = self.random()
             receipt = receipt_for(lease, outcome)
-        self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us, receipt))
+        self.close(AttemptCompletion.of(lease, outcome, jitter, duration_us, receipt))
 
     def _throttle(self, throttled_entry: RunningAttempt) -> None:
         """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt.

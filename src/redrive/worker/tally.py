@@ -82,7 +82,7 @@ class WorkerStatistics:
         destinations = self.counts.destinations()
         reported_names = {tally.destination for tally in destinations}
         destinations += [
-            DestinationTally(name, 0, 0, None, None, refused)
+            DestinationTally(name, refused=refused)
             for name, (_, refused) in self._recently_failing.items()
             if name not in reported_names
         ]

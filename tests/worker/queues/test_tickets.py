@@ -301,7 +301,7 @@ def test_idle_worker_sends_fewer_heartbeats_only_while_it_has_no_leases(monkeypa
     now, held, beats = 0, [], []
     monkeypatch.setattr(heartbeat, "lease_clock", lambda: now)
     heart = heartbeat.Heartbeat(
-        lambda _: beats.append(now) or RenewalResult(set()), lambda: held, 30, dormant=lambda: True
+        lambda _: beats.append(now) or RenewalResult(set()), lambda: held, 30, is_dormant=lambda: True
     )
     for now in range(10, 90, 10):
         if now == 70:

@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from redrive.domain.breaker import (
@@ -117,14 +118,14 @@ def _add_results(
     jobs = tally_by_tenant(groups)
     failures, is_overloaded, _ = slowing.apply_results(tx, now, tally.destination, jobs, rules)
     failures &= _unreported_failures(groups)
-    tally = tally._replace(failed=failures.total(), failed_types=sorted(map(work_type_of, failures)))
+    tally = replace(tally, failed=failures.total(), failed_types=sorted(map(work_type_of, failures)))
     results = _add_to_window(tx, now, tally, window_start)
     if results.evidence.blames_one_type or results.evidence.is_excused(now):
         tx.post(sql("breaker_overloaded_set"), (tally.destination, None))
     elif is_overloaded:
         tx.post(sql("breaker_overloaded_set"), (tally.destination, now + rules.window_us))
         return results
-    return results._replace(tally=tally._replace(throttled=0))
+    return results._replace(tally=replace(tally, throttled=0))
 
 
 def _unreported_failures(groups: Sequence[JobAttempts]) -> Counter[str]:

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from redrive.domain.ports import MAX_HEARTBEAT_INTERVAL_S
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict
 from redrive.ledger import opening
@@ -13,9 +14,8 @@ from redrive.ledger.sqlite.clock import wall_us
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.location import adds_location, is_copy
 from redrive.ledger.tx import Tx
-from redrive.worker.heartbeat import MAX_INTERVAL_S
 
-SILENCE_US: Final = int(2 * MAX_INTERVAL_S + 5) * SECOND
+SILENCE_US: Final = int(2 * MAX_HEARTBEAT_INTERVAL_S + 5) * SECOND
 """Time within which every live worker writes a heartbeat, even an idle one that skips every second beat."""
 _POLL_S: Final = 0.25
 _MAX_NAMED_WORKERS: Final = 5

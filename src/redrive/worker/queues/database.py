@@ -8,9 +8,11 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from redrive.domain.ports import ClaimResult, Granted, LaneDemand, NextDue, Prefetch, WorkLedger, ignore_grant
+from redrive.process.event_loops import call_in_loop
 
 _MIN_POLL_S: Final = 0.002
 _MAX_POLL_S: Final = 0.025
@@ -29,7 +31,7 @@ _MAX_JITTER_S: Final = 0.25
 
 
 class DatabaseMechanism:
-    """A queue backend that claims directly from the ledger. Implements ``domain.ports.Mechanism``.
+    """A queue backend that claims directly from the ledger.
 
     ``random`` returns a float in [0, 1).
     """
@@ -138,11 +140,7 @@ class DatabaseMechanism:
     async def _sleep(self, until: float, stamp_at: float) -> None:
         """Sleep until a hint or the loop time ``until``. Wake by ``stamp_at`` unless the ledger polls meanwhile."""
         loop, known = asyncio.get_running_loop(), self._known_due
-
-        def on_change() -> None:
-            with contextlib.suppress(RuntimeError):  # the loop has closed
-                loop.call_soon_threadsafe(self._wakeup.set)
-
+        on_change = partial(call_in_loop, loop, self._wakeup.set)
         with contextlib.nullcontext(False) if known is None else self._ledger.watch_due(known, on_change) as is_watched:
             timer = loop.call_at(until if is_watched else min(until, stamp_at), self._wakeup.set)
             await self._wakeup.wait()

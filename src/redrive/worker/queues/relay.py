@@ -6,6 +6,7 @@ import logging
 import math
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.ports import TicketQueue
@@ -25,6 +26,7 @@ _POLL_S: Final = 0.025
 _log = logging.getLogger("redrive.worker")
 
 
+@dataclass(eq=False, repr=False)
 class Relay:
     """Sends tickets for the due deliveries of ``routes``. Several relays can safely share a queue.
 
@@ -32,24 +34,13 @@ class Relay:
     which guarantees progress when tickets vanish or reach workers without the handler.
     """
 
-    def __init__(
-        self,
-        ledger: Ledger,
-        queue: TicketQueue,
-        routes: Sequence[tuple[str, int]],
-        slots: int,
-        claim_locally: Callable[[], None],
-    ) -> None:
-        """Set up a relay that sends wake-up messages (tickets) to idle workers through ``queue``.
+    ledger: Ledger
+    queue: TicketQueue
+    routes: Sequence[tuple[str, int]]
+    slots: int
+    claim_locally: Callable[[], None]
 
-        ``routes`` lists the (handler, payload version) pairs to watch. ``slots`` is the number of deliveries that one
-        woken worker can start, and ``claim_locally`` wakes this process's own worker.
-        """
-        self._ledger = ledger
-        self._queue = queue
-        self._routes = routes
-        self._slots = slots
-        self._claim_locally = claim_locally
+    def __post_init__(self) -> None:
         self._hint = asyncio.Event()
         """Set by :meth:`hint` to request an immediate poll."""
         self._stamp: int | None = None
@@ -78,8 +69,8 @@ class Relay:
         which is counted at intervals and gets a ticket for each worker that it could occupy.
         """
         await self._wait()
-        oldest_due_at = await self._ledger.next_due(self._routes)
-        now = self._ledger.estimate()
+        oldest_due_at = await self.ledger.next_due(self.routes)
+        now = self.ledger.estimate()
         if oldest_due_at is None or oldest_due_at > now:
             self._oldest_due_at, self._is_blocked, self._lagging_depth = None, False, LaggingDepth()
             self._next_poll_at = math.inf if oldest_due_at is None else oldest_due_at
@@ -95,10 +86,10 @@ class Relay:
             oldest_due_at not in (previous_due_at, self._ticketed_due_at) and not is_backlog
         )
         # If the oldest delivery was seen before, look for one that became due after the last ticket.
-        next_due_at = oldest_due_at if is_new else await self._ledger.next_due(self._routes, self._covered_until)
+        next_due_at = oldest_due_at if is_new else await self.ledger.next_due(self.routes, self._covered_until)
         if next_due_at is not None and next_due_at <= now:
             self._ticketed_due_at, self._covered_until = next_due_at, now
-            if is_new or self._is_blocked or not self._queue.depth_lags:
+            if is_new or self._is_blocked or not self.queue.depth_lags:
                 await self._announce(is_new)
         else:
             self._next_poll_at = min(next_due_at or math.inf, now + BACKLOG_US // 2)
@@ -107,15 +98,15 @@ class Relay:
 
     async def _wait(self) -> None:
         """Wait until :meth:`hint` is called, another process commits to the ledger, or the next poll is due."""
-        while not self._hint.is_set() and self._stamp == self._ledger.stamp():
-            remaining_s = (self._next_poll_at - self._ledger.estimate()) / 1e6
+        while not self._hint.is_set() and self._stamp == self.ledger.stamp():
+            remaining_s = (self._next_poll_at - self.ledger.estimate()) / 1e6
             if remaining_s <= 0:
                 break
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining_s, self._ledger.stamp_valid_s() or _POLL_S)):
+                async with asyncio.timeout(min(remaining_s, self.ledger.stamp_valid_s() or _POLL_S)):
                     await self._hint.wait()
         self._hint.clear()
-        self._stamp, self._next_poll_at = self._ledger.stamp(), 0
+        self._stamp, self._next_poll_at = self.ledger.stamp(), 0
 
     async def _announce(self, is_new: bool) -> None:
         """Send one wake-up message (ticket) to the workers, unless one is already waiting.
@@ -125,12 +116,12 @@ class Relay:
         """
         was_quiet = is_new and time.monotonic() - self._last_ticket_at >= TOP_UP_S
         async with self._log_outage():
-            if (self._queue.depth_lags and was_quiet) or not await self._queue.depth():
+            if (self.queue.depth_lags and was_quiet) or not await self.queue.depth():
                 await self._send(1)
                 self._last_ticket_at = time.monotonic()
 
     async def _send(self, count: int) -> None:
-        await self._queue.send(count)
+        await self.queue.send(count)
         if self._is_failing:
             self._is_failing = False
             _log.warning("sending tickets recovered")
@@ -152,11 +143,11 @@ class Relay:
         """
         started_at = time.monotonic()
         try:
-            count, oldest = await self._ledger.read(
-                lambda tx: count_startable(tx, self._ledger.estimate(), self._routes, MAX_DEPTH * self._slots)
+            count, oldest = await self.ledger.read(
+                lambda tx: count_startable(tx, self.ledger.estimate(), self.routes, MAX_DEPTH * self.slots)
             )
         finally:
-            self._claim_locally()
+            self.claim_locally()
         now = time.monotonic()
         # Count less often if counting is slow.
         self._next_top_up_at = now + min(max(TOP_UP_S, (now - started_at) / _MAX_COUNTING_FRACTION), _MAX_TOP_UP_S)
@@ -165,10 +156,10 @@ class Relay:
             self._lagging_depth = LaggingDepth()
             return
         async with self._log_outage():
-            target_depth, depth = math.ceil(count / self._slots), await self._queue.depth()
+            target_depth, depth = math.ceil(count / self.slots), await self.queue.depth()
             missing = (
                 self._lagging_depth.missing(target_depth, depth, oldest, now)
-                if self._queue.depth_lags
+                if self.queue.depth_lags
                 else target_depth - depth
             )
             if missing > 0:

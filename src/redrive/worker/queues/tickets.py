@@ -15,6 +15,7 @@ from typing import Any, Final
 from redrive.domain.ports import ClaimResult, LaneDemand, TicketQueue
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
+from redrive.process.event_loops import call_in_loop
 from redrive.worker.queues.database import DatabaseMechanism
 
 _RECEIVE_TIMEOUT_S: Final = 20
@@ -27,13 +28,7 @@ _log = logging.getLogger("redrive.worker")
 
 def subscribe(ledger: Ledger, wake: Callable[[], None]) -> Callable[[], None]:
     """Call ``wake`` in the running event loop when there may be new work. Return a function that unsubscribes."""
-    loop = asyncio.get_running_loop()
-
-    def on_notify() -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(wake)
-
-    return ledger.subscribe(on_notify)
+    return ledger.subscribe(partial(call_in_loop, asyncio.get_running_loop(), wake))
 
 
 class TicketMechanism(DatabaseMechanism):

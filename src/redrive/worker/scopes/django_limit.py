@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError
 from typing import Final
 
+from redrive.process.event_loops import call_in_loop
 from redrive.worker.settings import SYNC_HANDLER_SLOTS
 
 SESSIONS: Final = int(SYNC_HANDLER_SLOTS)
@@ -51,8 +52,7 @@ class WaitClock:
     def set_waiting(self, loop: asyncio.AbstractEventLoop, is_waiting: bool) -> None:
         """Record the start or end of a wait. Called in the waiting thread."""
         self._waits = (self.total_s, time.monotonic() if is_waiting else None)
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(self._set_paused, loop, is_waiting)
+        call_in_loop(loop, self._set_paused, loop, is_waiting)
 
     def _set_paused(self, loop: asyncio.AbstractEventLoop, is_paused: bool) -> None:
         if self.timeout is None:
