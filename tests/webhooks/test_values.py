@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.domain.event_filter import EventFilter, matches_any
-from redrive.domain.payload import MAX_DEPTH, canonical_json, check_json_bytes, parse_json_bytes
+from redrive.domain.payload import MAX_DEPTH, canonical_json, parse_json_bytes
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import MAX_NAME, check_event_type, check_label, check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadInvalid
@@ -211,7 +211,7 @@ class Colour(enum.StrEnum):
 )
 def test_canonical_json_produces_the_expected_bytes(value: object, expected: bytes) -> None:
     assert canonical_json(value) == expected
-    check_json_bytes(expected)
+    parse_json_bytes(expected)
 
 
 def nested(depth: int) -> object:
@@ -286,7 +286,7 @@ def test_canonical_json_round_trips_and_is_stable(value: Any) -> None:
     raw = canonical_json(value)
     assert json.loads(raw) == value
     assert canonical_json(json.loads(raw)) == raw
-    check_json_bytes(raw)
+    parse_json_bytes(raw)
     if isinstance(value, dict):
         assert canonical_json(dict(reversed(value.items()))) == raw
 
@@ -316,7 +316,7 @@ def test_canonical_json_round_trips_and_is_stable(value: Any) -> None:
     ],
 )
 def test_valid_json_bytes_are_accepted(body: bytes) -> None:
-    check_json_bytes(body)
+    parse_json_bytes(body)
     assert parse_json_bytes(body) == json.loads(body)
 
 
@@ -373,7 +373,7 @@ def test_valid_json_bytes_are_accepted(body: bytes) -> None:
 )
 def test_invalid_json_bytes_are_rejected_without_leaking_the_payload(body: bytes, expected: str) -> None:
     with pytest.raises(PayloadInvalid) as caught:
-        check_json_bytes(body)
+        parse_json_bytes(body)
     assert expected in str(caught.value)
     assert caught.value.__cause__ is None
     assert caught.value.__context__ is None  # a parser's error would carry the payload along
@@ -392,7 +392,7 @@ def test_duplicate_json_keys_are_rejected_only_when_requested() -> None:
 def test_pathological_json_bodies_are_rejected_within_five_seconds(body: bytes) -> None:
     started = datetime.now(UTC)
     with pytest.raises(PayloadInvalid):
-        check_json_bytes(b"[" * 70 + body)
+        parse_json_bytes(b"[" * 70 + body)
     assert datetime.now(UTC) - started < timedelta(seconds=5)
 
 

@@ -36,6 +36,7 @@ from redrive.domain.outcome import DELIVERED, INTERRUPTED, OWN_FAULT, Outcome
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerBusy
+from redrive.process.threads import Threads
 from redrive.webhooks.compiled import CompiledDestination
 from redrive.webhooks.handler import UnconfirmedDelivery
 from redrive.webhooks.secrets import SecretUnavailable
@@ -45,7 +46,6 @@ from redrive.worker.engine import Worker
 from redrive.worker.heartbeat import lease_clock
 from redrive.worker.jobs import JobHandler
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.threads import Threads
 
 SHORT = WorkerSettings(slots=4, lease_s=0.2, reap_s=0.05, poll_s=0.05, drain_s=5)
 

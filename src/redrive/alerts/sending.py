@@ -22,7 +22,7 @@ from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.alert_leases import LEASE_HOLDER
-from redrive.process.threads import to_daemon_thread
+from redrive.process.threads import Threads, to_daemon_thread
 from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import SecretUnavailable
@@ -30,7 +30,6 @@ from redrive.webhooks.sender.request import HttpEndpoint, RequestTemplate, Timeo
 from redrive.webhooks.sender.sender import Sender
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
-from redrive.worker.threads import Threads
 
 TIMEOUT_S: Final = 20.0
 """The time limit of one attempt. Its lease is longer, and so needs no heartbeat."""

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from redrive.brokers.settings import QueueSettings
 from redrive.domain.message import ID_HEADER, QueueMessage, TypedHeader, encode
-from redrive.domain.payload import check_json_bytes
+from redrive.domain.payload import parse_json_bytes
 from redrive.errors import PayloadInvalid, PayloadTooLarge
 
 SQS_BYTES: Final = 2**20
@@ -153,7 +153,7 @@ def _fits_amqp(value: Any) -> bool:
 
 
 def _check_bullmq(message: QueueMessage) -> None:
-    check_json_bytes(message.body)
+    parse_json_bytes(message.body)
     for name, value in message.headers.items():
         _require(name in _BULLMQ_OPTIONS, f"BullMQ has no header {name!r}; use {', '.join(_BULLMQ_OPTIONS)}")
         types = _BULLMQ_OPTIONS[name]

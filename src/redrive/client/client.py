@@ -24,8 +24,7 @@ from redrive.domain.selectors import without_none
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
-from redrive.jobs.producer.inheritance import with_parent_tenant
-from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
+from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys, with_parent_tenant
 from redrive.jobs.producer.results import Job, Publication, with_state_reader
 from redrive.jobs.producer.submit import SubmitMixin
 from redrive.jobs.tasks.scalar_codec import dump_object

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import field
+from functools import partial
 from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
@@ -123,18 +124,11 @@ def _parse_pools(raw: Any, name: str) -> tuple[str, ...]:
     return tuple(check_pool(item, name) for item in _list(raw))
 
 
-def _pools_from_text(raw: Any) -> list[Any]:
+def _selection_from_text(noun: str, raw: Any) -> list[Any]:
     names = _list_from_text(raw)
-    if raw and not names:  # an unset shell variable must not select every pool
-        raise InvalidSetting("at least one pool name")
+    if raw and not names:  # an unset shell variable must not select every pool or handler
+        raise InvalidSetting(f"at least one {noun} name")
     return names
-
-
-def _handlers_from_text(raw: Any) -> list[Any]:
-    patterns = _list_from_text(raw)
-    if raw and not patterns:  # an unset shell variable must not select every handler
-        raise InvalidSetting("at least one handler name")
-    return patterns
 
 
 def _parse_time(raw: Any, name: str) -> str:
@@ -248,10 +242,6 @@ def _parse_proxies(raw: Any, name: str) -> tuple[str, ...]:
         raise InvalidSetting("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
 
 
-def _parse_egress_proxy(raw: Any, name: str) -> object:
-    return parse_proxy(raw)
-
-
 def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None) -> ValueType:
     """Return the type of a table that ``parse`` reads. ``summary`` is the attribute to display for each named entry."""
 
@@ -277,15 +267,15 @@ ALERT_TARGET: Final = ValueType(
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)
 DURATION: Final = ValueType(_parse_seconds, "TIME", unit="s")
-EGRESS_PROXY: Final = ValueType(_parse_egress_proxy, "URL", display=lambda proxy: proxy and str(proxy))
-HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
+EGRESS_PROXY: Final = ValueType(lambda raw, name: parse_proxy(raw), "URL", display=lambda proxy: proxy and str(proxy))
+HANDLERS: Final = ValueType(_strings, "NAME", partial(_selection_from_text, "handler"), cli_type=list[str])
 IMPORT_PATH: Final = ValueType(_parse_import_path, "MODULE:ATTR")
 LABEL: Final = ValueType(check_label, "NAME")
 LEDGER_URL: Final = ValueType(_or_reference(_parse_ledger), "URL")
 LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
 MECHANISM: Final = ValueType(_or_reference(lambda raw, name: check_mechanism(raw)), "URL", display=redacted)
 NETWORKS: Final = ValueType(_parse_networks, "CIDR", _list_from_text, cli_type=list[str])
-POOLS: Final = ValueType(_parse_pools, "NAME", _pools_from_text, cli_type=list[str])
+POOLS: Final = ValueType(_parse_pools, "NAME", partial(_selection_from_text, "pool"), cli_type=list[str])
 PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[str])
 PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
 PROXIES: Final = NETWORKS._replace(read=_parse_proxies)

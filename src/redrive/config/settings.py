@@ -112,26 +112,6 @@ def default_actor() -> str:
         return f"uid-{os.getuid()}@localhost" if IS_UNIX else "unknown@localhost"
 
 
-def _parse_schedules(table: Mapping[str, Any]) -> Mapping[str, Schedule]:
-    return parse_schedules(table)
-
-
-def _parse_policies(table: Mapping[str, Any]) -> Mapping[str, RetentionPolicy]:
-    return parse_policies(table)
-
-
-def _parse_queues(table: Mapping[str, Any]) -> Mapping[str, QueueSettings]:
-    return parse_queues(table)
-
-
-def _parse_services(table: Mapping[str, Any]) -> Mapping[str, ServiceDeclaration]:
-    return parse_services(table)
-
-
-def _parse_formats(table: Mapping[str, Any]) -> Mapping[str, SignatureFormat]:
-    return parse_formats(table)
-
-
 def _parse_template(table: Mapping[str, Any]) -> EndpointTemplate:
     from redrive.webhooks.endpoint_template import EndpointTemplate
 
@@ -217,16 +197,20 @@ class Settings:
         worker="breaker",
     )
     schedules: Mapping[str, Schedule] | None = setting(
-        None, types.table(_parse_schedules, "timing"), "Recurring jobs and events."
+        None, types.table(lambda table: parse_schedules(table), "timing"), "Recurring jobs and events."
     )
     recovery: RecoveryRules = setting(
         RecoveryRules, types.table(RecoveryRules.parse), "Replay limits and approval rules."
     )
     cleanup: Mapping[str, RetentionPolicy] | None = setting(
-        None, types.table(_parse_policies, "table"), "Cleanup policies for your own database tables."
+        None,
+        types.table(lambda table: parse_policies(table), "table"),
+        "Cleanup policies for your own database tables.",
     )
     queues: Mapping[str, QueueSettings] | None = setting(
-        None, types.table(_parse_queues, "kind"), "Queues on RabbitMQ, SQS, Redis streams or BullMQ."
+        None,
+        types.table(lambda table: parse_queues(table), "kind"),
+        "Queues on RabbitMQ, SQS, Redis streams or BullMQ.",
     )
     tenant: str = setting(
         "default",
@@ -312,7 +296,7 @@ class Settings:
         "References to the keys of stored secrets, such as ``env:REDRIVE_SECRET_KEY``. The first key encrypts.",
     )
     signature_formats: Mapping[str, SignatureFormat] | None = setting(
-        None, types.table(_parse_formats, "header"), "Named HMAC schemes for signing webhooks."
+        None, types.table(lambda table: parse_formats(table), "header"), "Named HMAC schemes for signing webhooks."
     )
     endpoint_template: EndpointTemplate | None = setting(
         None, types.table(_parse_template), "Settings, quotas and event catalog of customers' endpoints."
@@ -378,7 +362,9 @@ class Settings:
         "Let customers' endpoints use plain HTTP.",
     )
     services: Mapping[str, ServiceDeclaration] | None = setting(
-        None, types.table(_parse_services, "summary"), "Your own services, which run jobs as HTTP requests."
+        None,
+        types.table(lambda table: parse_services(table), "summary"),
+        "Your own services, which run jobs as HTTP requests.",
     )
     proxy: ProxySetting | None = setting(
         None,

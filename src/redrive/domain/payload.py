@@ -167,20 +167,12 @@ def _plain_room(value: Any, depth: int, room: int) -> int:
     return room
 
 
-def check_json_bytes(body: bytes) -> None:
-    """Raise :class:`PayloadInvalid` unless ``body`` is one strict JSON document.
+def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
+    """Parse ``body``, or raise :class:`PayloadInvalid` unless it is one strict JSON document.
 
     It must be UTF-8 without a byte order mark, NaN, infinity, numbers beyond double range, lone surrogate escapes or
-    nesting deeper than :data:`MAX_DEPTH`. The bytes are stored, signed and sent unchanged. Duplicate keys are allowed;
-    :func:`parse_json_bytes` can reject them.
-    """
-    parse_json_bytes(body)
-
-
-def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
-    """Validate ``body`` like :func:`check_json_bytes` and return the parsed value.
-
-    ``unique_keys`` also rejects duplicate keys, which different parsers resolve differently.
+    nesting deeper than :data:`MAX_DEPTH`. ``unique_keys`` also rejects duplicate keys, which different parsers resolve
+    differently.
     """
     # Raise outside except blocks, so that parser errors, which contain the whole payload, are not chained.
     text, reason = _decode(body)

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit, payload_limit
-from redrive.domain.sensitive import ENCRYPTED_PREFIX, ENCRYPTED_RESULT
-from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+from redrive.domain.sensitive import ENCRYPTED_PREFIX, ENCRYPTED_RESULT, ERASED_RESULT
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge, ResultUnavailable
 
 MAX_CHECKPOINT_BYTES: Final = 4096
 _CHECKPOINT_LIMIT: Final = SizeLimit(
@@ -53,6 +53,17 @@ def decode_result(
         stored = None if decrypt is None else decrypt(stored)
         omitted = ENCRYPTED_RESULT if stored is None else None
     return None if stored is None else json.loads(stored), omitted
+
+
+def require_stored(subject: str, omitted: str | None) -> None:
+    """Raise :class:`ResultUnavailable` if the result of ``subject``, a job that has succeeded, is ``omitted``."""
+    if omitted in (ENCRYPTED_RESULT, ERASED_RESULT):
+        raise ResultUnavailable(f"{subject} succeeded, but {omitted}")
+    if omitted is not None:
+        raise ResultUnavailable(
+            f"{subject} succeeded, but its result was not stored: {omitted}",
+            hint="save the data elsewhere and return a reference to it",
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,18 +70,6 @@ class Cron:
         InvalidInput: The expression is malformed or matches no date.
     """
 
-    __slots__ = (
-        "_days",
-        "_has_wildcard_time",
-        "_minutes",
-        "_months",
-        "_requires_both_day_fields",
-        "_weekdays",
-        "has_zone",
-        "text",
-        "zone",
-    )
-
     def __init__(self, text: str, zone: tzinfo | None = None) -> None:
         fields = _ALIASES.get(text.strip().lower(), text).upper().split()
         if len(fields) != len(_FIELDS):

@@ -12,10 +12,9 @@ from typing import Any, Final
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text
-from redrive.domain.results import decode_result
-from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
+from redrive.domain.results import decode_result, require_stored
 from redrive.domain.values import duration_us
-from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
+from redrive.errors import JobCancelled, JobFailed, ResultTimeout
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
@@ -153,11 +152,5 @@ def _read_value(delivery_id: str, cipher: PayloadCipher | None, tx: Tx) -> Any:
     if result.state in ("waiting", "leased"):
         state = "running" if result.state == "leased" else "pending"
         raise ResultTimeout(f"timed out waiting for job {delivery_id}, which is still {state}", hint=hint)
-    if result.omitted in (ENCRYPTED_RESULT, ERASED_RESULT):
-        raise ResultUnavailable(f"job {delivery_id} succeeded, but {result.omitted}")
-    if result.omitted is not None:
-        raise ResultUnavailable(
-            f"job {delivery_id} succeeded, but its result was not stored: {result.omitted}",
-            hint="save the data elsewhere and return a reference to it",
-        )
+    require_stored(f"job {delivery_id}", result.omitted)
     return result.value

@@ -217,6 +217,16 @@ class DaemonExecutor(ThreadPoolExecutor):
             del future
 
 
+class Threads(DaemonExecutor):
+    """The daemon threads of sync handlers, so that a hung handler cannot prevent a drained process from exiting."""
+
+    runs_application_code = True
+
+    def close(self) -> None:
+        """Cancel queued calls without waiting for running ones."""
+        self.shutdown(wait=False, cancel_futures=True)
+
+
 class LoopThreads(DaemonExecutor):
     """The event loop's default executor, used by ``asyncio.to_thread`` and ``run_in_executor(None, ...)``.
 

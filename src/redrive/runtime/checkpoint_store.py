@@ -1,6 +1,8 @@
 """Saves and loads the checkpoints of running jobs."""
 
+import sys
 from functools import partial
+from types import FrameType
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, lease_key
@@ -8,7 +10,6 @@ from redrive.jobs.producer.producer import Producer
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.ownership import own_job
-from redrive.worker.commit_hooks import run_after_commit_hooks
 from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint
 
 _WRITE_KIND: Final = "checkpoint"
@@ -23,8 +24,22 @@ class LedgerCheckpoints:
         self.handlers: set[str] = set()
 
     def stop_after_commit_hooks(self) -> bool:
-        """If Django is running ``on_commit`` callbacks, end the attempt after the last. Return whether it will end."""
-        return run_after_commit_hooks(_stop_attempt)
+        """If Django is running ``on_commit`` callbacks, end the attempt after the last. Return whether it will end.
+
+        When a callback raises, Django drops the rest, although their transaction has committed. It keeps them only in a
+        local variable, so they are found through the stack.
+        """
+        pending = None
+        frame: FrameType | None = sys._getframe()
+        while frame is not None:  # to the outermost, because a callback can commit a transaction of its own
+            if frame.f_code.co_name == "run_and_clear_commit_hooks":
+                pending = frame.f_locals.get("current_run_on_commit", pending)
+            frame = frame.f_back
+        hook = ((), _stop_attempt, False)  # savepoints, function, robust
+        if pending is None or hook in pending:
+            return False
+        pending.append(hook)
+        return True
 
     def load(self, lease: Lease) -> str:
         """Return a job's committed checkpoint."""

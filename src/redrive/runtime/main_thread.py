@@ -13,8 +13,7 @@ from typing import Any, Final
 
 from redrive.process.ownership import for_current_owner
 from redrive.process.running_job import RUNNING_JOB
-from redrive.process.threads import start_thread
-from redrive.worker.threads import Threads
+from redrive.process.threads import Threads, start_thread
 
 MAIN_THREAD: Final[ContextVar[MainThread | None]] = ContextVar("redrive_main_thread", default=None)
 

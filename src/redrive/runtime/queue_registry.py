@@ -17,8 +17,7 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit
 from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
-from redrive.jobs.producer.inheritance import with_parent_tenant
-from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.job_spec import JobSpec, with_parent_tenant
 from redrive.jobs.producer.results import Job
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.runtime.registry import HandlerRegistry

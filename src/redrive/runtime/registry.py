@@ -34,6 +34,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.tx import Tx
 from redrive.process.argument_types import require_type
 from redrive.process.running_job import running_job
+from redrive.process.threads import Threads
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.pools import with_selected_pools
 from redrive.runtime.task_defaults import check_timeout, policy_of_options, with_task_defaults
@@ -41,7 +42,6 @@ from redrive.worker import scopes
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.threads import Threads
 lazy from redrive.jobs.producer.scheduled_events import publish_runs, scheduled_event
 lazy from redrive.jobs.results import Results
 lazy from redrive.jobs.schedules.definition import build, parse_schedules
@@ -61,14 +61,10 @@ class HandlerRegistry(Producer):
         self,
         ledger: str,
         *,
-        environment: str,
-        max_payload_bytes: int,
-        producer: str | None,
-        path: str,
-        clock: Callable[[], int] | None,
         worker: WorkerSettings | None,
         schedules: Mapping[str, Schedule] | Mapping[str, Any] | None,
         random: Callable[[], float] | None,
+        **producer_arguments: Any,
     ) -> None:
         self._task_defaults: Mapping[str, Any] = {}
         self._explicit_message_handlers: set[str] = set()
@@ -83,14 +79,7 @@ class HandlerRegistry(Producer):
         """The pools of the queues that ``celery worker`` consumes without ``-Q``. Others may need special machines."""
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
-        super().__init__(
-            ledger,
-            environment=environment,
-            max_payload_bytes=max_payload_bytes,
-            producer=producer,
-            path=path,
-            clock=clock,
-        )
+        super().__init__(ledger, **producer_arguments)
         self._worker = worker or WorkerSettings()
         require_type(self._worker, WorkerSettings, "worker")
         self._configured_schedules: Mapping[str, Schedule] = {}

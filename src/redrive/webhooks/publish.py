@@ -16,7 +16,7 @@ from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
-from redrive.domain.payload import canonical_json, check_json_bytes
+from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.domain.payload_size import SizeLimit, payload_limit
 from redrive.domain.sensitive import ENCRYPTED_TYPE
 from redrive.domain.text_values import DumpObject, with_text_values
@@ -171,7 +171,7 @@ def encode_body(payload: Any, limit: SizeLimit, *, is_json: bool, dump_object: D
             return canonical_json(with_text_values(payload, limit, dump_object), limit)
     limit.check(len(body))
     if is_json:
-        check_json_bytes(body)
+        parse_json_bytes(body)
     return body
 
 

@@ -48,7 +48,7 @@ from redrive.log_redaction import reportable
 from redrive.process.argument_types import read_signature
 from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import IS_SENSITIVE, RUNNING_JOB
-from redrive.process.threads import to_daemon_thread
+from redrive.process.threads import Threads, to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, Context, JobControl
@@ -73,7 +73,6 @@ from redrive.worker.outcomes import (
     signal_for,
 )
 from redrive.worker.stack_capture import capture, task_package
-from redrive.worker.threads import Threads
 lazy from redrive import logs
 lazy from redrive.worker import checkpoints, text_log
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from redrive.domain.sensitive import ENCRYPTED_RESULT, ERASED_RESULT
-from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
+from redrive.domain.results import require_stored
+from redrive.errors import JobCancelled, JobFailed, ResultTimeout
 lazy from redrive.ledger.tables.batches import MemberResult
 
 
@@ -14,13 +14,7 @@ def return_values(results: Iterable[MemberResult], handler: str | None, only_suc
         if handler not in (None, result.handler):
             continue
         if result.state in ("delivered", "no_op"):
-            if result.omitted in (ENCRYPTED_RESULT, ERASED_RESULT):
-                raise ResultUnavailable(f"member {result.delivery} succeeded, but {result.omitted}")
-            if result.omitted is not None:
-                raise ResultUnavailable(
-                    f"member {result.delivery} succeeded, but its result was not stored: {result.omitted}",
-                    hint="save the data elsewhere and return a reference to it",
-                )
+            require_stored(f"member {result.delivery}", result.omitted)
             yield result.value
         elif not only_successful:
             error, problem = {

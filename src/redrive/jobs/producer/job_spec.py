@@ -2,7 +2,7 @@
 
 import secrets
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -33,6 +33,7 @@ from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy, omitt
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, UnknownHandler
+from redrive.worker.parent_tenant import parent_tenant
 lazy from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
@@ -148,6 +149,14 @@ class JobSpec:
     def __post_init__(self) -> None:
         if type(self.tenant) is not str and self.tenant is not DEFAULT_TENANT:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
+
+
+def with_parent_tenant(specs: Iterable[JobSpec]) -> list[JobSpec]:
+    """Fill in omitted tenants. Call this after the enqueue middleware, which may name a tenant itself."""
+    jobs = list(specs)
+    if not any(job.tenant is DEFAULT_TENANT for job in jobs) or (tenant := parent_tenant()) is None:
+        return jobs
+    return [replace(job, tenant=tenant) if job.tenant is DEFAULT_TENANT else job for job in jobs]
 
 
 def prepare_job(

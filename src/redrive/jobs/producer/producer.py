@@ -24,8 +24,7 @@ from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.jobs.producer.hooks import Hooks
-from redrive.jobs.producer.inheritance import with_parent_tenant
-from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
+from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job, with_parent_tenant
 from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.jobs.producer.plain_duplicates import has_encrypted_jobs, match_plain_jobs
 from redrive.jobs.producer.registered_policies import preload_policies, registered_policy, registered_settings
@@ -48,8 +47,9 @@ from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.access.dry_run import DryRunLedger
 lazy from redrive.jobs.results import read_state
 lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.webhooks.catalog import FanOut
 lazy from redrive.webhooks.payload_cipher import PayloadCipher
-lazy from redrive.webhooks.publish import Event, FanOut, fan_out_callback, prepare_event
+lazy from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 lazy from redrive.webhooks.secret_keys import SecretKeys
 lazy from redrive.webhooks.secrets import resolve_setting
 

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, tzinfo
 from typing import Any, Final, cast
 
 from redrive.access import lookup
@@ -107,8 +107,8 @@ class TenantSchedules:
         self,
         ledger: Ledger,
         check_job: Callable[[Schedule, bool, str], None],
-        prepare: PrepareRuns | None = None,
-        default_zone: tzinfo = UTC,
+        prepare: PrepareRuns,
+        default_zone: tzinfo,
     ) -> None:
         self._default_zone = default_zone
         self._ledger = ledger
@@ -356,8 +356,6 @@ class TenantSchedules:
             Conflict: The previous run is unfinished, and runs may not overlap.
             InvalidInput: ``at`` is in the future, or this application does not have the schedule's handler.
         """
-        if self._prepare is None:
-            raise InvalidInput("this object cannot enqueue runs", hint="use app.tenant_schedules")
         row, now = self._ledger.read_sync(
             lambda tx: (_resolve(tx, actor, tenant, name), ledger_now(tx, self._ledger.estimate()))
         )

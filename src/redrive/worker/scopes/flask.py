@@ -14,11 +14,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
+from redrive.process.threads import Threads
 from redrive.worker import children
 from redrive.worker.awaitables import await_nested, is_pending
 from redrive.worker.outcomes import is_failure
 from redrive.worker.scopes.variables import adopt, copies_in_threads, wait_until_unused
-from redrive.worker.threads import Threads
 
 CANCEL_GRACE_S: Final = 1.0
 """Seconds that async code waits for its teardown if it was cancelled or left a thread running. Teardown continues."""

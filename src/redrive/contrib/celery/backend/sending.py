@@ -23,8 +23,7 @@ from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.ordering import key_name
 from redrive.domain.payload_size import SizeLimit
 from redrive.domain.sensitive import is_encrypted
-from redrive.jobs.producer.inheritance import with_parent_tenant
-from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.job_spec import JobSpec, with_parent_tenant
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.lifecycle.outcome_writes import as_repeated
 from redrive.ledger.sqlite.clock import wall_us
