@@ -64,21 +64,23 @@ def dump(url: str, server: PostgresServer) -> str:
 
 
 def record(checkout: Path, target: Path, server: PostgresServer) -> None:
-    """Write a ledger, its snapshot and a swept database of each dialect to ``target``."""
+    """Write a ledger, its snapshot, a swept database and a Celery workflow of each dialect to ``target``."""
     target.mkdir(exist_ok=True)
     for dialect in ("sqlite", "postgresql"):
         with TemporaryDirectory() as name:
             folder = Path(name)
-            ledger, swept = (
+            ledger, swept, workflow = (
                 f"sqlite:///{folder / file}" if dialect == "sqlite" else server.url(server.create_database())
-                for file in ("shop.db", "swept.db")
+                for file in ("shop.db", "swept.db", "workflow.db")
             )
             run(checkout, folder, "sample_ledger", ledger)
             run(checkout, folder, "sample_archive", swept)
+            run(checkout, folder, "sample_workflow", workflow)
             files = {
                 f"{dialect}.sql": dump(ledger, server),
                 f"{dialect}.json": run(checkout, folder, "evidence", ledger),
                 f"swept.{dialect}.sql": dump(swept, server),
+                f"workflow.{dialect}.sql": dump(workflow, server),
             }
         for file, text in files.items():
             if paths := [path for path in (folder, checkout, ROOT) if str(path) in text]:

@@ -63,7 +63,7 @@ class Shop:
         def onboard(ctx: Context) -> None:
             mail.using(key="welcome", tenant=ctx.tenant).enqueue("welcome")
             if has_outage:
-                mail.using(key="survey", delay="2h").enqueue("survey")  # its tenant depends on the release
+                mail.using(key="survey", tenant="default", delay="2h").enqueue("survey")
                 raise Retry
             self.calls.append("onboard")
 
@@ -71,7 +71,15 @@ class Shop:
         def update(patch: Patch) -> None:
             self.calls.append(f"update {patch.model_dump(exclude_unset=True)}")
 
-        self.step, self.onboard, self.update = step, onboard, update
+        @app.task(name="clean-up")
+        def clean_up(name: str) -> None:
+            self.calls.append(f"clean up after {name}")
+
+        @app.task(name="export", on_failure=clean_up)
+        def export(name: str) -> None:
+            raise Permanent("declined")
+
+        self.step, self.onboard, self.update, self.export = step, onboard, update, export
 
     def enqueue(self, name: str, **options: Any) -> Any:
         """Enqueue a step whose key is its name."""
@@ -117,8 +125,7 @@ def attempt_work(shop: Shop) -> None:
 def finish_replay(shop: Shop) -> None:
     selection = Selection(DeadLetterFilter(tenant="replayed"))
     replay = shop.app.plans.create(selection, reason="fixed", start=True)
-    list_running = getattr(shop.app.releases, "list_running", None) or shop.app.releases.going_out  # earlier releases
-    while list_running():
+    while shop.app.releases.list_running():
         shop.app.releases._step(replay.id)
         shop.app.run(burst=True)
 
@@ -135,6 +142,10 @@ def leave_work(shop: Shop) -> None:
     shop.enqueue("reindex", debounce="2h")
     shop.enqueue("limited", policy=Policy(max_attempts=3))
     shop.update.using(key="patch").enqueue(Patch(note=None))
+    shop.enqueue("password", sensitive=True)
+    shop.enqueue("fresh", expires="1d")
+    shop.enqueue("stale", delay="2h", expires="1h")
+    shop.export.using(key="export").enqueue("export")
     app.batch([shop.spec("march")], on_success=shop.spec("march payout"), key=3)
     for age in ("run", "stop"):
         shop.enqueue(f"paused {age}", tenant=f"paused-{age}")
@@ -142,7 +153,7 @@ def leave_work(shop: Shop) -> None:
     app.pause(shop.enqueue("held").id, reason="under review")
     app.tenant_schedules.set("digest", "digest", tenant="acme", every="1d", payload={})
     app.plans.create(Selection(DeadLetterFilter(tenant="replaying")), reason="fixed", start=True)
-    app.sweeps.run("logs", datetime(2026, 1, 1, tzinfo=UTC))
+    app.sweeps.confirm(app.sweeps.run("logs", datetime(2026, 1, 1, tzinfo=UTC)).id, reason="reviewed")
 
     url = f"http://127.0.0.1:{RECORDED_PORT}"
     app.endpoints("acme").create(f"{url}/endpoint", event_types=["order.*"], secret=SECRET, headers={"X-Plan": "gold"})

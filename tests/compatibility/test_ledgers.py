@@ -46,13 +46,14 @@ KNOWN_JOBS |= {
 SAMPLE_JOB = ("step", {"name": "invoice"}, "invoice-7", "default")
 """A job of ``sample_ledger.py``, which wrote the later ledgers."""
 CATALOGUE = {
-    "functions": "SELECT pg_get_functiondef(oid), proacl::text FROM pg_proc"
+    "functions": "SELECT pg_get_functiondef(oid), coalesce(proacl, acldefault('f', proowner))::text FROM pg_proc"
     " WHERE pronamespace = 'redrive'::regnamespace",
-    "columns": "SELECT c.relname, a.attnum, a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull,"
+    "columns": "SELECT c.relname, rank() OVER (PARTITION BY c.oid ORDER BY a.attnum),"  # a dump closes the gaps
+    " a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull,"
     " a.attidentity, a.attacl::text, pg_get_expr(d.adbin, d.adrelid)"
     " FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid"
     " LEFT JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum"
-    " WHERE c.relnamespace = 'redrive'::regnamespace AND a.attnum > 0",
+    " WHERE c.relnamespace = 'redrive'::regnamespace AND a.attnum > 0 AND NOT a.attisdropped",
     "indexes": "SELECT indexdef FROM pg_indexes WHERE schemaname = 'redrive'",
     "constraints": "SELECT conrelid::regclass::text, conname, pg_get_constraintdef(oid) FROM pg_constraint"
     " WHERE connamespace = 'redrive'::regnamespace",

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 from tests.compatibility import evidence, record
 from tests.compatibility.sample_ledger import KEYS, SECRET, Patch, Shop
 from tests.compatibility.upgrades import soon_after
@@ -29,6 +30,8 @@ RUNNABLE = {
     *("march", "march payout", "update {'note': None}"),
 }
 """The calls of the stored jobs that nothing delays."""
+RUNNABLE_SINCE_1_0_0RC2 = {"password", "fresh", "clean up after export"}
+"""The calls of a sensitive job, a job that can expire, and a failure callback. The job ``stale`` expires."""
 DEFERRED = {
     *("pay", "receipt", "ship", "track", "refund", "close", "reindex", "held", "paused run", "paused stop"),
     *("february 2", "february payout", "february report", "onboard", "survey for default", "digest for acme"),
@@ -86,9 +89,12 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
     before = stored.read_json(version, url)
     clock = Clock(datetime.fromtimestamp(soon_after(before)() / 1e6, UTC))
     shop = Shop(url, port=hooks.port, clock=clock)
+    runnable = RUNNABLE | RUNNABLE_SINCE_1_0_0RC2 if Version(version) >= Version("1.0.0rc2") else RUNNABLE
     with shop.app as app:
         app.init()
         assert evidence.changes(before, app) == []
+        if Version(version) >= Version("1.0.0rc2"):  # earlier ledgers do not know that they were restored
+            app.declare_original(reason="restored")
         assert app.operations.verify().problems == ()
         checkpoint = app.audit.verify().checkpoint
         ((token,),) = execute(url, "SELECT secret FROM api_token")
@@ -101,7 +107,7 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
         shop.enqueue("forget", sequence="order:3")
         app.releases._step(app.releases.list_running()[0].id)
         app.run(burst=True)
-        assert set(shop.calls) == RUNNABLE
+        assert set(shop.calls) == runnable
         check_webhooks(hooks)
         assert execute(url, "SELECT id FROM log") == [(151,)], "the open sweep needs no confirmation"
 
@@ -117,10 +123,20 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
 
         assert app.operations.verify().problems == ()
         assert app.audit.verify(checkpoint).ok
-    assert Counter(shop.calls) == Counter(RUNNABLE | DEFERRED | {"reconcile", "deliver", "forget"})
+    assert Counter(shop.calls) == Counter(runnable | DEFERRED | {"reconcile", "deliver", "forget"})
     for sequence in SEQUENCES:
         assert [call for call in shop.calls if call in sequence] == sequence
     assert len(hooks.seen) == 4
+
+
+def finish_workflow(url: str, folder: Path) -> list[str]:
+    return record.run(record.ROOT, folder, "sample_workflow", url, "finish").splitlines()
+
+
+def test_sample_workflow_is_left_half_finished(tmp_path: Path) -> None:
+    url = f"sqlite:///{tmp_path}/shop.db"
+    assert record.run(record.ROOT, tmp_path, "sample_workflow", url) == "price 20\n"
+    assert finish_workflow(url, tmp_path) == ["price 22", "42 cents"]
 
 
 @pytest.mark.parametrize("program", ["sample_ledger", "sample_archive"])

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from packaging.version import Version
 from tests.compatibility.sample_archive import HOLDS, POLICY, SWEEP, fill, has_archives, notes_policy
 from tests.support import stored
 from tests.support.swept_support import Swept
@@ -18,8 +19,12 @@ from redrive.sweeps.setup.installation import SchemaChange, plan_install
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("upgrade-deletes-no-more")]
 VERSIONS = stored.versions("swept.sqlite.sql")
 WITH_ARCHIVES = [version for version in VERSIONS if has_archives(version)]
-WITH_CURRENT_FORMAT = stored.versions("swept.sqlite.sql", since="0.8.0")
 LAST_BUILD = "1.0.0rc2.dev0+244cc2f"
+"""The last build whose archives lack ``current_tenant``, and the only one that sampled their tenants."""
+WITH_EARLY_FORMAT = [version for version in VERSIONS if Version(version) < Version("0.8.0")]
+WITHOUT_CURRENT_TENANT = [
+    version for version in VERSIONS if Version("0.8.0") <= Version(version) <= Version(LAST_BUILD)
+]
 POSTGRES_OBJECTS = r"""
 SELECT concat_ws(' ', relname, relkind, reloptions, attname, format_type(atttypid, atttypmod), attnotnull, attidentity)
 FROM pg_class JOIN pg_attribute ON attrelid = oid
@@ -72,7 +77,7 @@ def test_upgraded_tables_equal_those_of_a_new_installation(version: str, swept: 
     assert upgraded == installed_objects(swept)
 
 
-@pytest.mark.parametrize("version", [version for version in VERSIONS if version not in WITH_CURRENT_FORMAT])
+@pytest.mark.parametrize("version", WITH_EARLY_FORMAT)
 @pytest.mark.full_except("0.7.0")
 def test_earlier_format_is_refused_until_it_is_upgraded(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
@@ -95,7 +100,7 @@ def test_earlier_format_is_refused_until_it_is_upgraded(version: str, swept: Swe
             assert app.sweeps.show(SWEEP).archive.erased == 2
 
 
-@pytest.mark.parametrize("version", WITH_CURRENT_FORMAT)
+@pytest.mark.parametrize("version", WITHOUT_CURRENT_TENANT)
 @pytest.mark.full_except(LAST_BUILD)
 def test_archive_is_kept_and_reported_until_it_is_upgraded(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
@@ -168,12 +173,11 @@ def test_hold_keeps_an_archived_record_until_it_is_released(version: str, swept:
         assert expire(swept, app, SWEEP) == []
 
 
-@pytest.mark.parametrize("version", stored.versions("swept.sqlite.sql", since="1.0.0rc2.dev0"))
 @pytest.mark.parametrize("route", ["install", "script", "archived"])
-def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, swept: Swept, route: str) -> None:
-    stored.load(version, swept.url, "swept")
+def test_archive_follows_its_stored_samples_to_a_renamed_tenant(swept: Swept, route: str) -> None:
+    stored.load(LAST_BUILD, swept.url, "swept")
     swept.do("UPDATE note SET tenant = 'apex' WHERE tenant = 'zenith'", "DELETE FROM hold")
-    policy = {**notes_policy(version), "permanent_tenants": True, "database": swept.url}
+    policy = {**notes_policy(LAST_BUILD), "permanent_tenants": True, "database": swept.url}
     with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
         app.init()
         if route == "install":
