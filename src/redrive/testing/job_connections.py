@@ -105,7 +105,7 @@ def _taking_turns(app: Redrive) -> Iterator[None]:
             stack.enter_context(one_job_at_a_time(app))
         if any(isinstance(resource, SingletonThreadPool) for resource in shared):
             for job in AppInternals(app).job_handlers.values():
-                stack.enter_context(patch.object(job, "_threads", _CurrentThread))
+                stack.enter_context(patch.object(job, "threads", _CurrentThread))
         yield
 
 
