@@ -10,7 +10,6 @@ from tests.domain.rows import (
     CLOCKS,
     DISABLED,
     ENGINE_ONLY,
-    EXTREME,
     FAR_DEADLINE,
     NOW,
     OUTCOMES,
@@ -53,11 +52,11 @@ def judge(state: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnU
     "decide-deferred-never-charges",
 )
 @settings(deadline=None, max_examples=600)
-@given(STANDINGS, OUTCOMES, POLICIES, CLOCKS, UNIT, EXTREME | st.integers(0, HOUR))
+@given(STANDINGS, OUTCOMES, POLICIES, CLOCKS, UNIT)
 def test_retry_decision_invariants_hold_for_random_inputs(
-    standing: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay: int
+    standing: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float
 ) -> None:
-    decision = decide(standing, outcome, policy, now, u, min_delay)
+    decision = decide(standing, outcome, policy, now, u)
     disposition, entry, cause = decision.disposition, decision.entry, decision.cause
 
     assert type(decision.delay_us) is int
@@ -109,7 +108,7 @@ def test_retry_decision_invariants_hold_for_random_inputs(
     )
     if outcome.kind in ENGINE_ONLY and not is_twentieth_fault:
         assert (entry, decision.attempt) == (EntryKind.DEFERRAL, standing.attempt - 1), "not charged"
-        assert decision.delay_us >= max(MIN_DEFERRAL, min_delay)
+        assert decision.delay_us >= MIN_DEFERRAL
         assert cause in (None, DeadLetterCause.AGE_EXHAUSTED)
         parked = disposition is Disposition.WAITING and outcome.category is Category.DESTINATION_DISABLED
         assert decision.hold is (HoldReason.DESTINATION_DISABLED if parked else HoldReason.NONE)
@@ -355,9 +354,8 @@ def test_interrupted_attempt_is_requeued_whatever_the_reason_for_the_interruptio
 
 @pytest.mark.promise("deferred-minimum-delay")
 def test_requeued_delivery_waits_at_least_the_minimum_delay() -> None:
-    for min_delay, delay in ((0, MIN_DEFERRAL), (-5, MIN_DEFERRAL), (MINUTE, MINUTE)):
-        assert decide(leased(), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
-        assert decide(leased(), outcomes.INTERRUPTED, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
+    for outcome in (OWN_FAULT, outcomes.INTERRUPTED):
+        assert decide(leased(), outcome, SIX_ATTEMPT_POLICY, NOW, 0.0).delay_us == MIN_DEFERRAL
 
 
 @pytest.mark.promise("deferred-minimum-delay")
@@ -365,7 +363,6 @@ def test_delay_doubles_with_consecutive_internal_faults() -> None:
     waits = [judge(leased(own_faults=prior_faults), OWN_FAULT).delay_us // SECOND for prior_faults in range(8)]
     assert waits == [1, 2, 4, 8, 16, 32, 32, 32]
     assert judge(leased(own_faults=8), outcomes.INTERRUPTED).delay_us == SECOND, "an interruption is no fault"
-    assert decide(leased(own_faults=1), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.5, MINUTE).delay_us == MINUTE
 
 
 def test_delivery_to_a_disabled_destination_is_put_on_hold_and_dead_lettered_at_max_age() -> None:

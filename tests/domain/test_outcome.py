@@ -191,4 +191,4 @@ def test_enqueue_and_publish_inputs_and_results_are_immutable_and_have_empty_def
         with pytest.raises(AttributeError):
             setattr(record, name, None)
     assert PublishResult(b"e" * 16, AcceptResult.CREATED).deliveries == ()
-    assert AttemptCompletion._field_defaults == {"min_delay_us": 0, "delivery_id": b"", "lease": None, "receipt": None}
+    assert AttemptCompletion._field_defaults == {"delivery_id": b"", "lease": None, "receipt": None}

@@ -136,7 +136,7 @@ class Bench:
         (lease,) = self.reserve(2, lease_us=lease_us)
         return lease
 
-    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.0, min_delay_us: int = 0) -> AttemptCompletion:
+    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.0) -> AttemptCompletion:
         return AttemptCompletion(
             lease.seq,
             lease.fence,
@@ -147,7 +147,6 @@ class Bench:
             outcome,
             u,
             1234,
-            min_delay_us,
         )
 
     def close(
@@ -156,11 +155,10 @@ class Bench:
         outcome: Outcome,
         *,
         u: float = 0.0,
-        min_delay_us: int = 0,
         worker: int | None = None,
     ) -> CompletionStatus:
         worker = worker or self._first._holders[lease.seq, lease.fence]
-        closing = self.closing(lease, outcome, u, min_delay_us)
+        closing = self.closing(lease, outcome, u)
         return self.run(self.ledger.close_attempts(worker, [closing]))[0]
 
     def close_all(self, results: Sequence[tuple[Lease, Outcome]], worker: int | None = None) -> list[CompletionStatus]:

@@ -82,9 +82,7 @@ class Decision:
             receipt.is_counted = not self.flags._value_ & _TOLD_TO_WAIT
 
 
-def decide(
-    delivery: DeliverySnapshot, outcome: Outcome, policy: ResolvedPolicy, now: int, u: float, min_delay_us: int = 0
-) -> Decision:
+def decide(delivery: DeliverySnapshot, outcome: Outcome, policy: ResolvedPolicy, now: int, u: float) -> Decision:
     """Return the delivery's next state after ``outcome``. Never raises.
 
     ``now`` is Unix time in microseconds, and ``u`` is a uniform random number in [0, 1).
@@ -106,7 +104,7 @@ def decide(
         disposition = AFTER_SUCCESS[outcome.kind]
         return Decision(disposition, EntryKind.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
     if outcome.kind in UNCHARGED and not _counts_as_attempt(delivery, outcome):
-        decision = _decide_deferral(delivery, outcome, min_delay_us)
+        decision = _decide_deferral(delivery, outcome)
     else:
         decision = _decide_counted_attempt(delivery, outcome, policy, u)
     if (
@@ -134,7 +132,7 @@ def _counts_as_attempt(delivery: DeliverySnapshot, outcome: Outcome) -> bool:
 
 
 def _deferral_delay(delivery: DeliverySnapshot, outcome: Outcome) -> int:
-    """Return the shortest delay after a deferral, which doubles with each consecutive local fault."""
+    """Return the delay after a deferral, which doubles with each consecutive local fault."""
     if outcome.category is not Category.OWN_FAULT:
         return MIN_DEFERRAL
     is_uncounted = bool(outcome.flags._value_ & _TOLD_TO_WAIT)
@@ -144,7 +142,7 @@ def _deferral_delay(delivery: DeliverySnapshot, outcome: Outcome) -> int:
     return MIN_DEFERRAL * factor
 
 
-def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
+def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome) -> Decision:
     """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
     return Decision(
@@ -152,7 +150,7 @@ def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us:
         EntryKind.DEFERRAL,
         outcome.category,
         delivery.attempt - 1,
-        delay_us=max(_deferral_delay(delivery, outcome), min_delay_us),
+        delay_us=_deferral_delay(delivery, outcome),
         hold=HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE,
         ambiguous=delivery.ambiguous,
     )

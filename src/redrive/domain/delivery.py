@@ -376,8 +376,6 @@ class AttemptCompletion(NamedTuple):
     outcome: Outcome
     u: float
     duration_us: int
-    min_delay_us: int = 0
-    """Minimum delay of a deferral, in microseconds."""
     delivery_id: bytes = b""
     """Used only for logging."""
     lease: Lease | None = None
@@ -411,7 +409,6 @@ class AttemptCompletion(NamedTuple):
                 outcome,
                 u,
                 duration_us,
-                0,  # min_delay_us
                 lease.delivery_id,
                 lease,
                 receipt,

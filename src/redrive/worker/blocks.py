@@ -1,6 +1,7 @@
 """Local blocks on destinations that returned 429, or 503 with Retry-After, until the ledger's block takes effect."""
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Final
 
 from redrive.domain.delivery import Lease
@@ -15,16 +16,11 @@ Account = Callable[[Lease], str]
 """A function that maps a lease to its account at the receiver. Leases with the same account are blocked together."""
 
 
-def by_destination(lease: Lease) -> str:
-    """Treat each destination as a separate account."""
-    return lease.destination
-
-
 class BlockedDestinations:
     """This worker's blocked destinations and their expiry times. ``account`` groups those that share a rate limit."""
 
     def __init__(self, account: Account | None = None) -> None:
-        self._receiver_account = account or by_destination
+        self._receiver_account: Account = account or attrgetter("destination")
         """Maps a lease to its account at the receiving service. Destinations with one account are blocked together."""
         self._until: dict[str, float] = {}
         """When each account's block ends, on the lease clock."""

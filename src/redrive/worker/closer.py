@@ -99,8 +99,6 @@ class OutcomeWriter:
         """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
         self.limited_seqs: set[int] = set()
         """The deliveries whose outcome should trigger a claim, because parked work may await their permit."""
-        self.closed = 0
-        """Number of outcomes recorded or permanently rejected."""
         self._batch_recorded = asyncio.Event()
         self._outcome_counts: Counter[OutcomeKind] = Counter()
 
@@ -192,7 +190,6 @@ class OutcomeWriter:
             self._postpone(postponed)
             del self._pending[: len(batch)]
             self._processed_count += len(batch)
-            self.closed += len(batch) - len(postponed)
             self._batch_recorded.set()
             self._on_recorded()
             if postponed:

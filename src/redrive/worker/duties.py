@@ -4,7 +4,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from redrive.errors import LedgerBusy, LedgerUnavailable, RedriveError
 from redrive.ledger.base import Ledger
@@ -105,16 +105,9 @@ class FunctionDuty(Duty):
     """A duty without state. Its function returns a true value if it did work, in the sense of ``DutyResult.worked``."""
 
     def __init__(
-        self,
-        kind: DutyKind,
-        every_s: float,
-        function: Callable[[], Awaitable[object]],
-        *,
-        signal: WorkSignal | None = None,
-        urgent: asyncio.Event | None = None,
-        has_work: Callable[[], bool] | None = None,
+        self, kind: DutyKind, every_s: float, function: Callable[[], Awaitable[object]], **triggers: Any
     ) -> None:
-        super().__init__(kind, every_s, signal=signal, urgent=urgent, has_work=has_work)
+        super().__init__(kind, every_s, **triggers)
         self._function = function
 
     async def _run(self, final: bool) -> DutyResult:

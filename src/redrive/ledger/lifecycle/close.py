@@ -152,14 +152,14 @@ def close_one(
             retry_state = retry_state._replace(unstarted=unstarted)
         policy = load_policy(tx, row.policy_version)
         # Choose between finishing, retrying and dead-lettering. ``c.u`` is the random number for jitter.
-        decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
+        decision = decide(retry_state, c.outcome, policy, now, c.u)
         extension_us = 0
         if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (
             extension_us := deadlines.owed_extension_us(tx, now, c.seq)
         ):
             # The delivery was claimed before its deadline had been extended for a pause.
             retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
-            decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
+            decision = decide(retry_state, c.outcome, policy, now, c.u)
         is_aged = decision.entry is EntryKind.DEFERRAL and decision.cause is DeadLetterCause.AGE_EXHAUSTED
         if is_aged and expiry_time(tx, c.seq) is not None:  # expires replaces max_age until the job starts
             decision = replace(decision, disposition=Disposition.WAITING, cause=None)
