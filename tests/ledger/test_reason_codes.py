@@ -7,7 +7,7 @@ from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy, JobSpec, RedriveError
-from redrive.ledger.statements import reason_expressions, sql
+from redrive.ledger.statements import load_fragments, sql
 from redrive.webhooks import switching
 
 pytestmark = pytest.mark.slow
@@ -45,7 +45,7 @@ def rig(request, tmp_path, monkeypatch):
 def transition_code(rig, kind, reason, code="NULL"):
     quoted = reason.replace("'", "''")
     row = f"SELECT '{kind}' AS kind, '{quoted}' AS reason, CAST({code} AS text) AS reason_code"
-    return execute(rig.app.url, f"SELECT {reason_expressions()['{transition_code}']} FROM ({row}) AS t")[0][0]
+    return execute(rig.app.url, f"SELECT {load_fragments('postgres')['transition_code']} FROM ({row}) AS t")[0][0]
 
 
 def test_old_text_is_recognized_only_in_a_row_without_a_code(rig):

@@ -5,13 +5,15 @@ Each file in ``sql/`` covers one topic. Statements are written for PostgreSQL, b
     -- name: worker_stopped
     UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE worker = $1::integer
 
-For SQLite, the schema prefix and casts are removed and a few functions are renamed. If that is not enough, write one
-version per dialect, under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``.
+For SQLite, they are translated by the rules in ``_SQLITE_RULES``. If that is not enough, write one version per dialect,
+under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``.
 
-To decide by a row's reason, compare its code, such as ``{transition_code}``. See ``templates/reason_codes.sql``.
+A name in braces includes a fragment from ``templates/``. To decide by a row's reason, compare its code, such as
+``{transition_code}``.
 """
 
 import re
+from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib.resources import files
 from importlib.resources.abc import Traversable
@@ -19,15 +21,41 @@ from typing import Final
 
 from redrive.ledger.tx import Dialect, Tx
 
-# Checking for the start of a line after the literal text, instead of before it, makes the search much faster.
 ALL_ROWS: Final = 2**62
 """The value of a statement's limit parameter for a caller that needs every row."""
+# Each pattern starts with literal text, even before a check for the start of a line. That makes the search much faster.
 _HEADING: Final = re.compile(r"-- name: (?<=^-- name: )(\w+)(?: \((postgres|sqlite)\))?\n", re.MULTILINE)
 _COMMENT: Final = re.compile(r"--[^\n]*")
-_CAST: Final = re.compile(r"::\w+(?:\[\])?")
-_LOCK: Final = re.compile(r"FOR UPDATE(?: OF \w+)?(?: SKIP LOCKED)?")
-_UNNEST: Final = re.compile(r"unnest\((\$\d+)\) AS (\w+) \(value\)")
-_NUMBERED: Final = re.compile(r"\$(\d+)")
+_FRAGMENT: Final = re.compile(r"\{(?!schema)(\w+)\}")
+_SQLITE_RULES: Final = (
+    (r"\{schema\}\.clock_us\(\)", "(SELECT now FROM ledger_time)"),
+    (r"\{schema\}\.", ""),
+    (r"::\w+(?:\[\])?", ""),
+    (r' COLLATE "C"', ""),  # SQLite compares bytes
+    (r"greatest\(", "max("),
+    (r"least\(", "min("),
+    (r"string_agg\(", "group_concat("),
+    (r"json_agg\(", "json_group_array("),
+    (r"chr\(", "char("),
+    # Arrays are JSON. Name the column of their elements "value".
+    (r"unnest\((\$\d+)\) AS (\w+) \(value\)", r"json_each(\1) AS \2"),
+    (r"jsonb?_array_elements(?:_text)?\(([\w$.]+)\) AS (\w+) \(value\)", r"json_each(\1) AS \2"),
+    (r"SELECT (?:unnest|json_array_elements_text)\((\$\d+)\)", r"SELECT value FROM json_each(\1)"),
+    (r"json_each_text\(", "json_each("),
+    (r"= ANY \((\$\d+)\)", r"IN (SELECT value FROM json_each(\1))"),
+    (r"= ANY \(ARRAY\(", "IN (SELECT * FROM ("),
+    # A lateral subquery with OFFSET 0 or a lock makes PostgreSQL look up each row. In SQLite, the join order does that.
+    (
+        r"(?s)LATERAL \(\s*SELECT [\w\s.,*]+? FROM (\w+ (\w+)(?: /\*[^*]+\*/)?)\s+WHERE (.+?)"
+        r"\s+(?:OFFSET 0|FOR UPDATE(?: SKIP LOCKED)?)\s*\) (?:AS )?\2\b(?: ON true)?",
+        r"\1 ON \3",
+    ),
+    (r" OFFSET 0\b", ""),
+    (r"FOR (?:UPDATE|SHARE|KEY SHARE)(?: OF \w+(?:, \w+)?)?(?: SKIP LOCKED)?", ""),  # there is only one writer
+    (r"/\* (INDEXED BY \w+|NOT INDEXED) \*/", r"\1"),
+    (r"\$(\d+)", r"?\1"),
+)
+"""The patterns and replacements that translate a statement to SQLite, in order."""
 
 
 class StatementName(str):
@@ -48,36 +76,36 @@ def load_statements(dialect: Dialect) -> dict[str, str]:
     return read(files("redrive.ledger") / "sql", dialect)
 
 
-def reason_expressions() -> dict[str, str]:
-    """Return the expressions that read reason codes, by their placeholder."""
-    return _expressions("reason_codes.sql")
-
-
 @cache
-def _expressions(file_name: str) -> dict[str, str]:
-    file = files("redrive.ledger") / "sql" / "templates" / file_name
-    parts = _HEADING.split(file.read_text(encoding="utf-8"))
-    return {f"{{{name}}}": strip_comments(text) for name, text in zip(parts[1::3], parts[3::3], strict=True)}
+def load_fragments(dialect: Dialect) -> dict[str, str]:
+    """Return the fragments that statements can include, keyed by name. A fragment can include an earlier one."""
+    fragments: dict[str, str] = {}
+    for file_name in ("reason_codes.sql", "fragments.sql"):
+        for name, text in _read_file(files("redrive.ledger") / "sql" / "templates" / file_name, dialect, fragments):
+            fragments[name] = strip_comments(text)
+    return fragments
 
 
 def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
     """Load the statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a duplicate name."""
     statements: dict[str, str] = {}
-    expressions = reason_expressions() | _expressions("expected_causes.sql") | _expressions("attempts.sql")
     for file in folder.iterdir():
         if not file.name.endswith(".sql"):
             continue
-        source = file.read_text(encoding="utf-8")
-        for placeholder, expression in expressions.items():
-            source = source.replace(placeholder, expression)
-        parts = _HEADING.split(source)
-        for name, only_dialect, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
-            if only_dialect not in (None, dialect):
-                continue
+        for name, text in _read_file(file, dialect, load_fragments(dialect)):
             if name in statements:
                 raise ValueError(f"{file.name}: the statement {name} is defined twice")
-            statements[name] = text if only_dialect or dialect == "postgres" else _for_sqlite(text)
+            statements[name] = text
     return statements
+
+
+def _read_file(file: Traversable, dialect: Dialect, fragments: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and SQL of each of a file's definitions that applies to a dialect."""
+    parts = _HEADING.split(file.read_text(encoding="utf-8"))
+    for name, only_dialect, source in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
+        if only_dialect in (None, dialect):
+            text = source if only_dialect or dialect == "postgres" else _for_sqlite(source)
+            yield name, _FRAGMENT.sub(lambda reference: fragments.get(reference[1], reference[0]), text)
 
 
 def strip_comments(text: str) -> str:
@@ -86,11 +114,14 @@ def strip_comments(text: str) -> str:
 
 
 def _for_sqlite(text: str) -> str:
-    """Translate a statement to SQLite, which needs no collation (it compares bytes) or row locks (one writer)."""
-    text = text.replace("{schema}.", "").replace(' COLLATE "C"', "")
-    text = text.replace("greatest(", "max(").replace("least(", "min(").replace("string_agg(", "group_concat(")
-    text = _UNNEST.sub(r"json_each(\1) AS \2", _CAST.sub("", text)).replace("= ANY (ARRAY(", "IN (SELECT * FROM (")
-    return _NUMBERED.sub(r"?\1", _LOCK.sub("", text))
+    for pattern, replacement in _sqlite_rules():
+        text = pattern.sub(replacement, text)
+    return text
+
+
+@cache
+def _sqlite_rules() -> list[tuple[re.Pattern[str], str]]:
+    return [(re.compile(pattern), replacement) for pattern, replacement in _SQLITE_RULES]
 
 
 def ledger_now(tx: Tx, estimate: int) -> int:

@@ -245,8 +245,8 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "why_marked": ([7, 0, 7, 0, 7, 2, 1000, 100], {FAIR, "delivery_state_aside"}),
     "routes_aside": ([100], {"delivery_state_aside"}),
     "why_line": ([7, 0, 0, 35, NOW, 100], {FAIR, PARKED}),
-    "why_live": (["django.default", "d1", None, NOW, 100], {ENDS, "delivery_pkey", "job_options_pkey"}),
-    "why_live_tenant": ([0, None, NOW, 100, "[7]"], {FAIR, "delivery_state_aside", ENDS, "delivery_pkey"}),
+    "why_live": (["django.default", NOW, None, "d1", 100], {ENDS, "delivery_pkey", "job_options_pkey"}),
+    "why_live_tenant": ([0, NOW, None, 100, "[7]"], {FAIR, "delivery_state_aside", ENDS, "delivery_pkey"}),
     "due_scan": (
         [NOW, 100, "{7}", 100, False, 5],
         {"delivery_state_claimable", PARKED, ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey"},
@@ -345,7 +345,7 @@ def test_tenant_query_reads_few_expiring_rows_of_other_tenants(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     _, conn = shape
-    values = [1, None, START + DAY - SECOND, 100, "[7]"]
+    values = [1, START + DAY - SECOND, None, 100, "[7]"]
     plan_nodes = explain(conn, statement_text("why_live_tenant"), values, generic=False, options="ANALYZE, FORMAT JSON")
     rows_by_index = {
         node["Index Name"]: (node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"]

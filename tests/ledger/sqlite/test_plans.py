@@ -244,7 +244,7 @@ def test_queries_for_held_deliveries_read_only_held_rows_or_one_destinations_row
     assert [step for step in held if "BLOOM" in step or (step in tables and step.startswith("SCAN"))] == []
     assert plan(ledger_file, "hold_pending") == [
         "SCAN CONSTANT ROW",
-        "SCALAR SUBQUERY 1",
+        "SCALAR SUBQUERY 2",
         "SEARCH d USING INDEX delivery_by_destination (destination=?)",
         "SEARCH s USING INTEGER PRIMARY KEY (rowid=?)",
     ]

@@ -55,13 +55,10 @@ SELECT coalesce(
   (SELECT destination_id FROM {schema}.destination WHERE tenant = '' AND name = $2::text),
   (SELECT destination_id FROM {schema}.destination WHERE tenant = $1::text AND name = $2::text))
 
--- name: destination_owners (postgres)
+-- name: destination_owners
 -- Each destination ID and its tenant. $1 JSON array of IDs
-SELECT j.id, (SELECT tenant FROM {schema}.destination WHERE destination_id = j.id)
-FROM json_array_elements_text($1::text::json) j (id)
-
--- name: destination_owners (sqlite)
-SELECT j.value, (SELECT tenant FROM destination WHERE destination_id = j.value) FROM json_each(?1) j
+SELECT j.value, (SELECT tenant FROM {schema}.destination WHERE destination_id = j.value)
+FROM json_array_elements_text($1::text::json) AS j (value)
 
 -- name: legacy_seq
 SELECT legacy_seq FROM {schema}.ledger

@@ -44,11 +44,7 @@ SELECT audit, at, actor, action, target, reason, before, after, role, source, di
 WHERE audit > $1::bigint
 ORDER BY audit LIMIT $2::bigint
 
--- name: audit_repairs (postgres)
+-- name: audit_repairs
 -- Clock repairs as (old time, new time). $1 audit action
-SELECT before::bigint, after::bigint FROM {schema}.audit
+SELECT CAST(before AS bigint), CAST(after AS bigint) FROM {schema}.audit
 WHERE target = 'clock' AND action = $1::text ORDER BY audit
-
--- name: audit_repairs (sqlite)
-SELECT CAST(before AS INTEGER), CAST(after AS INTEGER) FROM audit
-WHERE target = 'clock' AND action = ?1 ORDER BY audit

@@ -6,12 +6,9 @@ SELECT tenant FROM {schema}.destination WHERE destination_id = $1::text
 -- name: tenant_of_delivery
 SELECT tenant FROM {schema}.delivery WHERE seq = (SELECT seq FROM {schema}.identity WHERE delivery_id = $1::bytea)
 
--- name: tenants_of_deliveries (postgres)
+-- name: tenants_of_deliveries
 -- $1 seqs
-SELECT DISTINCT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = j.seq) FROM unnest($1::text::bigint[]) AS j (seq)
-
--- name: tenants_of_deliveries (sqlite)
-SELECT DISTINCT d.tenant FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+SELECT DISTINCT (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = j.value) FROM unnest($1::text::bigint[]) AS j (value)
 
 -- name: tenant_of_event
 SELECT tenant FROM {schema}.event WHERE event_id = $1::bytea

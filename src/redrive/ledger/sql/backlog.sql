@@ -121,7 +121,7 @@ FROM (
   WHERE m.seq = i.seq GROUP BY m.key_id
 ) AS k WHERE head IS NOT NULL ORDER BY example
 
--- name: backlog_examples (postgres)
+-- name: backlog_examples
 -- Deliveries as backlog.BacklogGroup. The condition is numbered as in why_live, and is null for a dead letter.
 -- $1 JSON array of seqs $2 now
 SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq),
@@ -134,28 +134,14 @@ SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM 
                                            WHERE t.seq = s.seq AND t.kind = 'held'), d.first_queued_at)
             WHEN s.hold <> 3 AND s.available_at > $2::bigint THEN d.first_queued_at
             WHEN s.leased_until <= $2::bigint THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
-FROM json_array_elements_text($1::text::json) AS j (seq)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s /* NOT INDEXED */ WHERE s.seq = j.value::bigint OFFSET 0) s
 CROSS JOIN LATERAL (SELECT d.delivery_id, d.handler, d.envelope_version, d.destination, d.tenant, d.first_queued_at,
                            d.event_seq
                     FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
 LEFT JOIN LATERAL (SELECT x.name, x.credential FROM {schema}.destination x
                    WHERE (d.handler = 'webhook' OR d.event_seq IS NOT NULL)
                      AND x.destination_id = d.destination OFFSET 0) x ON true
-
--- name: backlog_examples (sqlite)
-SELECT s.seq, d.delivery_id, d.handler, d.envelope_version, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq),
-       d.destination, d.tenant, x.name, x.credential,
-       CASE WHEN s.disposition > 1 THEN NULL WHEN s.disposition = 1 THEN s.leased_until <= ?2
-            WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
-            WHEN s.available_at > ?2 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END,
-       CASE WHEN s.disposition = 4 THEN (SELECT max(l.died_at) FROM dead_letter l WHERE l.seq = s.seq)
-            WHEN s.hold = 2 THEN coalesce((SELECT max(t.at) FROM transition t
-                                           WHERE t.seq = s.seq AND t.kind = 'held'), d.first_queued_at)
-            WHEN s.hold <> 3 AND s.available_at > ?2 THEN d.first_queued_at
-            WHEN s.leased_until <= ?2 THEN s.leased_until ELSE coalesce(s.started_at, s.available_at) END
-FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
-LEFT JOIN destination x ON (d.handler = 'webhook' OR d.event_seq IS NOT NULL) AND x.destination_id = d.destination
 
 -- name: backlog_unusable_destinations
 -- The destinations that are disabled, or whose secrets all have an expiry, as backlog.UnusableDestination with the settings.
@@ -167,20 +153,14 @@ FROM {schema}.destination x
 WHERE (enabled = 0 OR (settings NOT LIKE '%"until":null%' AND settings LIKE '%"until":%'))
   AND tenant >= coalesce($1::text, '') AND tenant = coalesce($1::text, tenant)
 
--- name: backlog_behind (postgres)
+-- name: backlog_behind
 -- The locks and sequences whose turn these deliveries have, as backlog.KeyQueue. $1 JSON array of seqs $2 cap per key
 SELECT q.seq, q.key_id, (SELECT m.name FROM {schema}.order_member m WHERE m.seq = q.seq AND m.key_id = q.key_id),
        (SELECT count(*) FROM (SELECT 1 FROM {schema}.order_queue b WHERE b.key_id = q.key_id AND b.seq <> q.seq
                               LIMIT $2::bigint) AS behind)
-FROM json_array_elements_text($1::text::json) AS j (seq)
-CROSS JOIN LATERAL (SELECT q.seq, q.key_id FROM {schema}.order_queue q WHERE q.seq = j.seq::bigint OFFSET 0) q
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT q.seq, q.key_id FROM {schema}.order_queue q WHERE q.seq = j.value::bigint OFFSET 0) q
 WHERE (SELECT t.seq FROM {schema}.order_turn t WHERE t.key_id = q.key_id) = q.seq
-
--- name: backlog_behind (sqlite)
-SELECT q.seq, q.key_id, (SELECT m.name FROM order_member m WHERE m.seq = q.seq AND m.key_id = q.key_id),
-       (SELECT count(*) FROM (SELECT 1 FROM order_queue b WHERE b.key_id = q.key_id AND b.seq <> q.seq LIMIT ?2))
-FROM json_each(?1) j CROSS JOIN order_queue q ON q.seq = j.value
-WHERE (SELECT t.seq FROM order_turn t WHERE t.key_id = q.key_id) = q.seq
 
 -- name: backlog_dead_holders
 -- The dead letters that have a sequence's turn. $1 lowest share $2 highest share

@@ -49,12 +49,9 @@ FROM (SELECT batch, name AS role FROM {schema}.batch_callback
 JOIN {schema}.batch b ON b.batch = r.batch
 ORDER BY r.role = 'member', b.closed_at IS NOT NULL OR b.cancelled_at IS NOT NULL, b.batch LIMIT $2::bigint
 
--- name: batch_share (postgres)
+-- name: batch_share
 -- Keep a batch open until the transaction ends. Other transactions can add members meanwhile. $1 batch ID
 SELECT batch, closed_at, cancelled_at FROM {schema}.batch WHERE batch_id = $1::bytea FOR SHARE
-
--- name: batch_share (sqlite)
-SELECT batch, closed_at, cancelled_at FROM batch WHERE batch_id = ?1
 
 -- name: batch_lock
 -- Wait for the transactions that add members to a batch or settle it.
@@ -116,12 +113,9 @@ UPDATE batch_member SET seq = ?2, delivery_id = ?3 WHERE seq = ?1
 -- name: batch_callback_pass (sqlite)
 UPDATE batch_callback SET seq = ?2, delivery_id = ?3 WHERE seq = ?1
 
--- name: batch_deliveries_keep (postgres)
+-- name: batch_deliveries_keep
 -- Those of the deliveries that exist. Retention skips them until the transaction ends. $1 seqs
 SELECT seq FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[]) ORDER BY seq FOR KEY SHARE
-
--- name: batch_deliveries_keep (sqlite)
-SELECT seq FROM delivery WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: batch_member_find
 -- A member's position. $2 delivery ID. The second branch finds a member whose identity row has been deleted.
@@ -193,14 +187,10 @@ WHERE m.batch = $1::bigint AND m.member BETWEEN $2::bigint AND $3::bigint AND m.
          AND (SELECT b.cancelled_at IS NULL AND b.closed_at IS NULL FROM {schema}.batch b WHERE b.batch = o.batch)) = 0
 ORDER BY m.member
 
--- name: batch_states_lock (postgres)
+-- name: batch_states_lock
 -- Skipping locked rows avoids a deadlock with a worker that records several outcomes. $1 seqs
 SELECT seq, disposition, generation, fence, cancel_requested FROM {schema}.delivery_state
 WHERE seq = ANY ($1::text::bigint[]) FOR UPDATE SKIP LOCKED
-
--- name: batch_states_lock (sqlite)
-SELECT seq, disposition, generation, fence, cancel_requested FROM delivery_state
-WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: batch_callback_insert
 INSERT INTO {schema}.batch_callback (batch, name, handler, request) VALUES ($1::bigint, $2::text, $3::text, $4::text)

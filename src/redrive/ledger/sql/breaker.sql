@@ -45,7 +45,7 @@ SELECT 1 FROM {schema}.breaker_window WHERE destination = $1::text AND overloade
 -- $1 destination
 DELETE FROM {schema}.breaker_window WHERE destination = $1::text
 
--- name: breaker_windows_prune (postgres)
+-- name: breaker_windows_prune
 -- Delete expired windows of closed breakers. Locked windows are skipped because their writer restarts them.
 -- $1 started before
 DELETE FROM {schema}.breaker_window
@@ -53,10 +53,6 @@ WHERE destination = ANY (ARRAY(
   SELECT w.destination FROM {schema}.breaker_window w
   WHERE w.from_at < $1::bigint AND w.destination NOT IN (SELECT name FROM {schema}.gate WHERE kind = 2 AND breaker > 0)
   FOR UPDATE SKIP LOCKED))
-
--- name: breaker_windows_prune (sqlite)
-DELETE FROM breaker_window
-WHERE from_at < ?1 AND destination NOT IN (SELECT name FROM gate WHERE kind = 2 AND breaker > 0)
 
 -- name: breakers_doubted
 -- Destinations whose results must be tracked: those with recent or excused failures, or a tripped breaker.

@@ -1,13 +1,10 @@
 -- Rescheduling, and actions on many unfinished deliveries at once.
 
--- name: bulk_lock (postgres)
+-- name: bulk_lock
 -- Lock deliveries, skipping those that another transaction has locked. $1 seqs
 SELECT seq FROM {schema}.delivery_state WHERE seq = ANY ($1::text::bigint[]) FOR UPDATE SKIP LOCKED
 
--- name: bulk_lock (sqlite)
-SELECT value FROM json_each(?1)
-
--- name: bulk_rows (postgres)
+-- name: bulk_rows
 -- Deliveries as bulk_selection.Candidate, in the given order. $1 seqs
 SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
        (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
@@ -19,22 +16,9 @@ SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
              AND (SELECT count(*) FROM {schema}.transition r WHERE r.seq = s.seq AND r.kind = 'rescheduled' AND r.reason = 'reschedule') = 0))) > 0,
        coalesce((SELECT a.ended_at + a.retry_after FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0),
        d.first_queued_at, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
-FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq OFFSET 0) AS s
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
-
--- name: bulk_rows (sqlite)
-SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
-       (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq),
-       s.disposition, s.hold, s.generation, s.fence, s.available_at, s.max_attempts - s.attempt,
-       s.cancel_requested,
-       s.lane = 1 OR s.deferrals > 0 OR (
-         SELECT count(*) FROM transition t WHERE t.seq = s.seq
-           AND ((t.kind = 'rescheduled' AND t.actor = 'redrive') OR (t.kind = 'replaces' AND t.category = 'attempted'
-             AND (SELECT count(*) FROM transition r WHERE r.seq = s.seq AND r.kind = 'rescheduled' AND r.reason = 'reschedule') = 0))) > 0,
-       coalesce((SELECT a.ended_at + a.retry_after FROM attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0),
-       d.first_queued_at, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
+FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.value OFFSET 0) AS s
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery d WHERE d.seq = j.value OFFSET 0) AS d
 
 -- name: reschedule_note (sqlite)
 -- Record the new due times of waiting deliveries. ?1 JSON object of times by seq ?2 now ?3 actor ?4 reason ?5 code

@@ -15,19 +15,13 @@ RETURNING seq
 -- $1 seq
 SELECT value FROM {schema}.job_checkpoint WHERE seq = $1::bigint
 
--- name: checkpoint_count (postgres)
+-- name: checkpoint_count
 -- $1 seqs
 SELECT count(seq) FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
 
--- name: checkpoint_count (sqlite)
-SELECT count(seq) FROM job_checkpoint WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_checkpoint (postgres)
+-- name: purge_checkpoint
 -- $1 seqs
 DELETE FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
-
--- name: purge_checkpoint (sqlite)
-DELETE FROM job_checkpoint WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: next_in_queue
 -- The due time of the first job that waits behind a stopped job for the same workers. $1 seq $2 its due time $3 now

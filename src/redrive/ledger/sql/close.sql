@@ -81,13 +81,10 @@ VALUES ($1::bigint, $2::integer, $3::text, $4::text, $5::text, $6::text, $7::tex
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, actor, reason, reason_code)
 VALUES ($1::bigint, $2::bigint, $3::text, $4::integer, $5::bigint, $6::text, $7::text, $8::text, $9::text)
 
--- name: transition_known (postgres)
+-- name: transition_known
 SELECT 1 FROM {schema}.transition
-WHERE seq = $1::bigint AND kind = $2::text AND fence = $3::bigint AND category IS NOT DISTINCT FROM $4::text
+WHERE seq = $1::bigint AND kind = $2::text AND fence = $3::bigint AND coalesce(category, '') = coalesce($4::text, '')
 LIMIT 1
-
--- name: transition_known (sqlite)
-SELECT 1 FROM transition WHERE seq = ?1 AND kind = ?2 AND fence = ?3 AND category IS ?4 LIMIT 1
 
 -- name: close_successes (postgres)
 -- See close_attempts and hand_over_turns. $16 null, or the return values as JSON [[seq, value, omitted], ...]

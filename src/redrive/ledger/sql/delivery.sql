@@ -1,6 +1,6 @@
 -- A single delivery: its details, its history and operator actions on it.
 
--- name: show (postgres)
+-- name: show
 -- One delivery, with columns in DeliveryView.from_row order. $1 seq
 SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.event_id, e.event_type, e.event_key,
        s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence,
@@ -18,43 +18,19 @@ LEFT JOIN LATERAL (SELECT e.event_id, e.event_type, e.event_key, e.payload_versi
                    WHERE e.event_seq = d.event_seq OFFSET 0) AS e ON true
 WHERE d.seq = $1::bigint
 
--- name: show (sqlite)
-SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.event_id, e.event_type, e.event_key,
-       s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence,
-       s.lane, s.priority, s.last_category, s.ambiguous, s.cancel_requested, s.deferrals, d.first_queued_at,
-       d.first_due_at, d.content_type, d.envelope_version,
-       coalesce((SELECT g.policy_version FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation),
-                d.policy_version),
-       w.name, s.started_at, s.leased_until,
-       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 0),
-       (SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1), e.payload_version
-FROM delivery d
-JOIN delivery_state s ON s.seq = d.seq
-LEFT JOIN event e ON e.event_seq = d.event_seq
-LEFT JOIN worker w ON w.worker = s.leased_by
-WHERE d.seq = ?1
-
 -- name: delivery_named
 SELECT delivery_id FROM {schema}.delivery WHERE seq = $1::bigint
 
--- name: payload (postgres)
+-- name: payload
 SELECT d.content_type, coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq))
 FROM {schema}.delivery d
 WHERE d.seq = $1::bigint
 
--- name: payload (sqlite)
-SELECT d.content_type, coalesce(d.payload, e.payload) FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
-WHERE d.seq = ?1
-
--- name: payload_prefixes (postgres)
+-- name: payload_prefixes
 -- The start of each job's JSON or encrypted payload. $1 seqs $2 bytes
-SELECT d.delivery_id, d.content_type, d.prefix FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT d.delivery_id, d.content_type, substr(d.payload, 1, $2::integer) AS prefix FROM {schema}.delivery d
-                    WHERE d.seq = j.seq AND d.event_seq IS NULL AND d.content_type LIKE '%application/json' OFFSET 0) AS d
-
--- name: payload_prefixes (sqlite)
-SELECT d.delivery_id, d.content_type, substr(d.payload, 1, ?2) FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
-WHERE d.event_seq IS NULL AND d.content_type LIKE '%application/json'
+SELECT d.delivery_id, d.content_type, substr(d.payload, 1, $2::integer) FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT d.delivery_id, d.content_type, d.payload FROM {schema}.delivery d
+                    WHERE d.seq = j.value AND d.event_seq IS NULL AND d.content_type LIKE '%application/json' OFFSET 0) AS d
 
 -- name: searched_payloads (postgres)
 -- The content type, size and start of each delivery's payload. A start that exceeds $2 is null, and is not read.
@@ -78,7 +54,7 @@ FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value LEFT JOIN event e 
 SELECT length(coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq)))
 FROM {schema}.delivery d WHERE d.seq = $1::bigint
 
--- name: attempts (postgres)
+-- name: attempts
 -- A delivery's completed attempts, with columns in AttemptView.from_row order. $1 seq
 SELECT a.number, a.generation, a.fence, (SELECT w.name FROM {schema}.worker w WHERE w.worker = a.worker),
        a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status, a.retry_after, a.next_at, a.deferrals,
@@ -87,15 +63,7 @@ FROM {schema}.attempt a
 WHERE a.seq = $1::bigint
 ORDER BY a.fence
 
--- name: attempts (sqlite)
-SELECT a.number, a.generation, a.fence, w.name, a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status,
-       a.retry_after, a.next_at, a.deferrals, a.flags, a.excerpt, a.location, a.message,
-       (SELECT e.frames FROM error_stack e WHERE e.stack = a.stack)
-FROM attempt a LEFT JOIN worker w ON w.worker = a.worker
-WHERE a.seq = ?1
-ORDER BY a.fence
-
--- name: tried (postgres)
+-- name: tried
 -- The attempts of several deliveries: seq, the fields of domain.effect.Tried, the exception class and its location.
 -- $1 JSON array of seqs
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
@@ -103,28 +71,15 @@ SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
                WHERE a.status IS NULL AND h.first_worker <= a.worker
                  AND h.handler = (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = a.seq)),
        CASE WHEN a.status IS NULL THEN a.excerpt END, a.location
-FROM json_array_elements_text($1::text::json) AS j (seq)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = j.seq::bigint OFFSET 0) AS a
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = j.value::bigint OFFSET 0) AS a
 ORDER BY a.seq, a.fence
 
--- name: tried (sqlite)
-SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
-       EXISTS (SELECT 1 FROM idempotent_handler h
-               WHERE a.status IS NULL AND h.first_worker <= a.worker
-                 AND h.handler = (SELECT d.handler FROM delivery d WHERE d.seq = a.seq)),
-       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location
-FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
-ORDER BY a.seq, a.fence
-
--- name: reported_late (postgres)
+-- name: reported_late
 -- Which of these deliveries were imported, or had a success reported after the lease ended. $1 JSON array of seqs
 SELECT DISTINCT t.seq, t.kind
-FROM json_array_elements_text($1::text::json) AS j (seq)
-CROSS JOIN LATERAL (SELECT t.seq, t.kind FROM {schema}.transition t WHERE t.seq = j.seq::bigint OFFSET 0) AS t
-WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed', 'imported')
-
--- name: reported_late (sqlite)
-SELECT DISTINCT t.seq, t.kind FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j.value
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT t.seq, t.kind FROM {schema}.transition t WHERE t.seq = j.value::bigint OFFSET 0) AS t
 WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed', 'imported')
 
 -- name: event_whole
@@ -132,14 +87,10 @@ WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence
 SELECT d.seq, d.delivery_id, d.destination FROM {schema}.event e JOIN {schema}.delivery d ON d.event_seq = e.event_seq
 WHERE e.event_id = $1::bytea ORDER BY d.seq LIMIT $2::bigint
 
--- name: events_among (postgres)
+-- name: events_among
 -- The given events that exist. $1 concatenated event IDs
-SELECT e.event_id FROM generate_series(1, length($1::bytea), 16) AS part (at)
-CROSS JOIN LATERAL (SELECT event_id FROM {schema}.event WHERE event_id = substr($1::bytea, part.at, 16) OFFSET 0) e
-
--- name: events_among (sqlite)
-WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
-SELECT e.event_id FROM part CROSS JOIN event e ON e.event_id = substr(?1, part.at, 16)
+SELECT e.event_id FROM {id_offsets}
+CROSS JOIN LATERAL (SELECT e.event_id FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16) OFFSET 0) e
 
 -- name: tenants_with_deliveries
 -- Every tenant that has a delivery, by loose index scan.
@@ -163,25 +114,17 @@ SELECT seq FROM {schema}.delivery WHERE key IN (SELECT j.key FROM json_each($1::
 SELECT seq FROM {schema}.delivery
 WHERE tenant = $2::text AND key IN (SELECT j.key FROM json_each($1::text::json) j) AND event_seq IS NULL
 
--- name: identities_among (postgres)
+-- name: identities_among
 -- The seqs of the given deliveries that exist. $1 concatenated delivery IDs
-SELECT i.seq FROM generate_series(1, length($1::bytea), 16) AS part (at)
-CROSS JOIN LATERAL (SELECT seq FROM {schema}.identity WHERE delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
+SELECT i.seq FROM {id_offsets}
+CROSS JOIN LATERAL (SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
 
--- name: identities_among (sqlite)
-WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
-SELECT i.seq FROM part CROSS JOIN identity i ON i.delivery_id = substr(?1, part.at, 16)
-
--- name: partition_jobs (postgres)
+-- name: partition_jobs
 -- The given deliveries that still exist, as stalls._PartitionJob. $1 seqs
 SELECT d.handler, d.destination, d.tenant, s.disposition, s.hold, s.attempt, s.fence, s.available_at
-FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery WHERE seq = j.seq OFFSET 0) d
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state WHERE seq = j.seq OFFSET 0) s
-
--- name: partition_jobs (sqlite)
-SELECT d.handler, d.destination, d.tenant, s.disposition, s.hold, s.attempt, s.fence, s.available_at
-FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value CROSS JOIN delivery_state s ON s.seq = j.value
+FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery d WHERE d.seq = j.value OFFSET 0) d
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.value OFFSET 0) s
 
 -- name: generations
 -- $1 seq
@@ -209,12 +152,9 @@ ORDER BY repeat
 -- name: repeats (sqlite)
 SELECT number, at, decided, path, producer FROM repeat WHERE seq = ?1 ORDER BY number
 
--- name: repeats_of (postgres)
+-- name: repeats_of
 -- Total numbers of a delivery's duplicate and conflicting enqueues. $1 seq
 SELECT sum(duplicates)::bigint, sum(conflicts)::bigint FROM {schema}.repeat_count WHERE seq = $1::bigint GROUP BY seq
-
--- name: repeats_of (sqlite)
-SELECT duplicates, conflicts FROM repeat_count WHERE seq = ?1
 
 -- name: first_budget
 -- The retry budget of generation 0. $1 seq
@@ -224,16 +164,12 @@ SELECT max_attempts, deadline_at, first_hold, policy_version FROM {schema}.deliv
 -- Lock and read a delivery's state before changing it. $1 seq
 SELECT disposition, generation, fence FROM {schema}.delivery_state WHERE seq = $1::bigint FOR UPDATE
 
--- name: states_lock (postgres)
+-- name: states_lock
 -- Lock and read deliveries in the given order, as cancel.LockedDelivery. A locking subquery is never flattened into a
 -- join, so each is a primary key lookup. $1 seqs
 SELECT s.seq, s.disposition, s.generation, s.fence, s.cancel_requested
-FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq FOR UPDATE) AS s
-
--- name: states_lock (sqlite)
-SELECT s.seq, s.disposition, s.generation, s.fence, s.cancel_requested
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value
+FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.value FOR UPDATE) AS s
 
 -- name: stands
 -- Read a delivery's state without locking it. $1 seq

@@ -1,58 +1,40 @@
 -- Webhook destinations, their held deliveries, and automatic disabling.
 
 -- name: destination_find
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination
 WHERE destination_id = $1::text
 
--- name: destination_find_many (postgres)
+-- name: destination_find_many
 -- $1 JSON array of destination IDs
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
 
--- name: destination_find_many (sqlite)
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
-FROM destination WHERE destination_id IN (SELECT value FROM json_each(?1))
-
 -- name: destination_find_named
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination
 WHERE tenant = $1::text AND name = $2::text
 
 -- name: destination_list (sqlite)
 -- SQLite cannot use the index for "?1 IS NULL OR tenant = ?1". Any blob sorts after any text.
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM destination
 WHERE tenant BETWEEN coalesce(?1, '') AND coalesce(?1, x'00')
 ORDER BY tenant, name
 
 -- name: destination_list (postgres)
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination
 WHERE $1::text IS NULL OR tenant = $1::text
 ORDER BY tenant COLLATE "C", name COLLATE "C"
 
--- name: destination_page (postgres)
+-- name: destination_page
 -- $1 after tenant $2 after name $3 last tenant or null $4 limit
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination
 WHERE (tenant COLLATE "C", name COLLATE "C") > ($1::text, $2::text)
   AND tenant COLLATE "C" <= coalesce($3::text, (SELECT max(d.tenant COLLATE "C") FROM {schema}.destination d))
 ORDER BY tenant COLLATE "C", name COLLATE "C" LIMIT $4::bigint
-
--- name: destination_page (sqlite)
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
-FROM destination
-WHERE (tenant, name) > (?1, ?2) AND tenant <= coalesce(?3, x'00')
-ORDER BY tenant, name LIMIT ?4
 
 -- name: destination_namesakes
 -- The IDs of the destinations with some IDs or names, and of enough others to show whether each of their names is
@@ -115,27 +97,19 @@ SELECT EXISTS (
       AND at + 0 BETWEEN $2::bigint AND $3::bigint
 )
 
--- name: hold_pending (postgres)
+-- name: hold_pending
 -- Whether a destination has a waiting delivery that is not held. OFFSET 0 prevents subquery flattening, so the
 -- destination's deliveries drive the join regardless of statistics.
 -- $1 destination
 SELECT EXISTS (
   SELECT 1
   FROM (
-    SELECT d.seq FROM {schema}.delivery d
+    SELECT d.seq FROM {schema}.delivery d /* INDEXED BY delivery_by_destination */
     WHERE d.destination = $1::text AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) OFFSET 0
   ) AS d CROSS JOIN LATERAL (
-    SELECT 1 FROM {schema}.delivery_state s
+    SELECT 1 FROM {schema}.delivery_state s /* NOT INDEXED */
     WHERE s.seq = d.seq AND s.disposition + 0 = 0 AND s.hold + 0 IN (0, 3) OFFSET 0
   ) AS s
-)
-
--- name: hold_pending (sqlite)
--- Whether a destination has a waiting delivery that is not held. ?1 destination
-SELECT EXISTS (
-  SELECT 1 FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s NOT INDEXED ON s.seq = d.seq
-  WHERE d.destination = ?1
-    AND (d.handler = 'webhook' OR d.event_seq + 0 IS NOT NULL) AND s.disposition = 0 AND s.hold IN (0, 3)
 )
 
 -- name: hold_destination (postgres)
@@ -173,39 +147,18 @@ WHERE seq IN (
 )
 RETURNING seq, generation, fence
 
--- name: hold_requeued (postgres)
+-- name: hold_requeued
 -- Hold locked, waiting deliveries for their disabled destination. $1 seqs
 UPDATE {schema}.delivery_state SET hold = 1 WHERE seq = ANY ($1::text::bigint[])
 
--- name: hold_requeued (sqlite)
-UPDATE delivery_state SET hold = 1 WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: hold_destinations (postgres)
--- The destination of each flow with held deliveries, by loose index scan.
-WITH RECURSIVE f (flow) AS (
-  (SELECT flow FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT 1)
-  UNION ALL
-  SELECT (SELECT s.flow FROM {schema}.delivery_state s WHERE s.hold <> 0 AND s.flow > f.flow ORDER BY s.flow LIMIT 1)
-  FROM f WHERE f.flow IS NOT NULL
-)
-SELECT (SELECT d.destination FROM {schema}.delivery d
-        WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s
-                       WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1))
-FROM f WHERE f.flow IS NOT NULL
-
--- name: hold_destinations (sqlite)
+-- name: hold_destinations
 -- The destination of each flow with held deliveries, by loose index scan. This uses a scalar subquery because, for a
 -- join, SQLite may first read all of delivery into a Bloom filter.
-WITH RECURSIVE f (flow) AS (
-  SELECT min(flow) FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0
-  UNION ALL
-  SELECT (SELECT min(s.flow) FROM delivery_state s INDEXED BY delivery_state_held
-          WHERE s.hold <> 0 AND s.flow > f.flow)
-  FROM f WHERE f.flow IS NOT NULL
-)
-SELECT (SELECT d.destination FROM delivery_state s INDEXED BY delivery_state_held CROSS JOIN delivery d ON d.seq = s.seq
-        WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1)
-FROM f WHERE f.flow IS NOT NULL
+WITH RECURSIVE {held_flows}
+SELECT (SELECT d.destination FROM {schema}.delivery d
+        WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_held */
+                       WHERE s.hold <> 0 AND s.hold <> 3 AND s.flow = f.flow LIMIT 1))
+FROM flow f WHERE f.flow IS NOT NULL
 
 -- name: destination_probe_times
 -- The next trial delivery of each automatically disabled destination.
@@ -269,35 +222,24 @@ SELECT min(seq) FROM sample GROUP BY event_type HAVING count(seq) > 0 ORDER BY c
 -- Clear a finished trial delivery. Changes nothing unless it is the destination's current trial. $1 destination $2 seq
 UPDATE {schema}.destination SET probe_seq = NULL WHERE destination_id = $1::text AND probe_seq = $2::bigint
 
--- name: receiver_duplicate_find (postgres)
+-- name: receiver_duplicate_find
 SELECT sum(count)::bigint FROM {schema}.receiver_duplicate WHERE destination = $1::text GROUP BY destination
-
--- name: receiver_duplicate_find (sqlite)
-SELECT count FROM receiver_duplicate WHERE destination = ?1
 
 -- name: destination_changes
 -- The time and new values of each change to a destination's settings. $1 destination
 SELECT at, after FROM {schema}.audit WHERE target = $1::text AND action = 'destination.change'
 
--- name: receiver_duplicate_since (postgres)
+-- name: receiver_duplicate_since
 -- Count receiver-reported duplicates (flag 2) among a destination's newest deliveries.
 -- $1 destination $2 ended after $3 deliveries to scan
 SELECT count(*)
-FROM (SELECT seq FROM {schema}.delivery WHERE destination = $1::text ORDER BY destination DESC, seq DESC LIMIT $3::bigint) d
+FROM (SELECT seq FROM {schema}.delivery /* INDEXED BY delivery_by_destination */ WHERE destination = $1::text
+      ORDER BY destination DESC, seq DESC LIMIT $3::bigint) d
 CROSS JOIN LATERAL (SELECT a.flags, a.ended_at FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) a
 WHERE a.flags & 2 <> 0 AND a.ended_at > $2::bigint
 
--- name: receiver_duplicate_since (sqlite)
-SELECT count(*)
-FROM (SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?3) d
-CROSS JOIN attempt a ON a.seq = d.seq
-WHERE a.flags & 2 <> 0 AND a.ended_at > ?2
-
--- name: receiver_duplicates (postgres)
+-- name: receiver_duplicates
 SELECT destination, sum(count)::bigint FROM {schema}.receiver_duplicate GROUP BY destination
-
--- name: receiver_duplicates (sqlite)
-SELECT destination, count FROM receiver_duplicate
 
 -- name: destination_lock
 SELECT 1 FROM {schema}.destination WHERE destination_id = $1::text FOR UPDATE

@@ -1,6 +1,6 @@
 -- Reading many webhook destinations with one statement.
 
--- name: destination_records (postgres)
+-- name: destination_records
 -- The columns of destination_find, then the space-separated filters, the number of reported duplicates, whether it is
 -- an endpoint, and its space-separated stored secrets as NUMBER:CIPHERTEXT.
 -- $1 JSON array of destination IDs
@@ -11,18 +11,8 @@ SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings
        (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination_id),
        (SELECT string_agg(x.number || ':' || x.ciphertext, ' ') FROM {schema}.stored_secret x
         WHERE x.destination_id = d.destination_id)
-FROM json_array_elements_text($1::text::json) AS j (destination_id)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id = j.destination_id OFFSET 0) AS d
-
--- name: destination_records (sqlite)
-SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
-       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at, {destination_code},
-       (SELECT group_concat(s.filter, ' ') FROM subscription s WHERE s.destination_id = d.destination_id),
-       (SELECT r.count FROM receiver_duplicate r WHERE r.destination = d.destination_id),
-       (SELECT 1 FROM managed_endpoint e WHERE e.destination_id = d.destination_id),
-       (SELECT group_concat(x.number || ':' || x.ciphertext, ' ') FROM stored_secret x
-        WHERE x.destination_id = d.destination_id)
-FROM json_each(?1) j CROSS JOIN destination d ON d.destination_id = j.value
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id = j.value OFFSET 0) AS d
 
 -- name: destination_credentials
 -- The destinations that have a credential scope, and that scope.
@@ -34,8 +24,7 @@ SELECT count(*), count(CASE WHEN enabled = 0 THEN 1 END) FROM {schema}.destinati
 
 -- name: destination_list_disabled
 -- The disabled destinations, which include the removed ones, as rows of destination_find.
-SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
-       probe_at, probe_seq, announced_at, {destination_code}
+SELECT {destination_columns}
 FROM {schema}.destination
 WHERE enabled = 0
 ORDER BY tenant COLLATE "C", name COLLATE "C"

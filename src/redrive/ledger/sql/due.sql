@@ -1,81 +1,40 @@
 -- Counts of waiting and due deliveries by route, flow and tenant. claim.sql defines these terms.
 
--- name: route_name (postgres)
+-- name: route_name
 -- The handler and envelope version of a route that has waiting deliveries. $1 route
 SELECT d.handler, d.envelope_version
 FROM {schema}.delivery d
-WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s
+WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_ready */
                WHERE s.disposition = 0 AND s.hold = 0 AND s.route = $1::bigint
                ORDER BY s.route, s.priority LIMIT 1)
 
--- name: route_name (sqlite)
-SELECT d.handler, d.envelope_version
-FROM delivery_state s INDEXED BY delivery_state_ready CROSS JOIN delivery d ON d.seq = s.seq
-WHERE s.disposition = 0 AND s.hold = 0 AND s.route = ?1
-LIMIT 1
-
--- name: routes_waiting (postgres)
+-- name: routes_waiting
 -- All routes with waiting deliveries that are not held, by loose index scan. $1 cap
-WITH RECURSIVE r (route) AS (
-  (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
-  UNION ALL
-  SELECT (SELECT s.route FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route ORDER BY s.route LIMIT 1)
-  FROM r WHERE r.route IS NOT NULL
-)
-SELECT route FROM r WHERE route IS NOT NULL LIMIT $1::bigint
+WITH RECURSIVE {waiting_routes}
+SELECT route FROM route WHERE route IS NOT NULL LIMIT $1::bigint
 
--- name: routes_waiting (sqlite)
-WITH RECURSIVE r (route) AS (
-  SELECT min(route) FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0
-  UNION ALL
-  SELECT (SELECT min(s.route) FROM delivery_state s INDEXED BY delivery_state_ready
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route)
-  FROM r WHERE r.route IS NOT NULL
-  LIMIT ?1
-)
-SELECT route FROM r WHERE route IS NOT NULL
-
--- name: route_waiting (postgres)
+-- name: route_waiting
 -- Waiting deliveries of one route, up to a cap. $1 route $2 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state
+  SELECT 1 FROM {schema}.delivery_state /* INDEXED BY delivery_state_ready */
   WHERE disposition = 0 AND hold = 0 AND route = $1::bigint
   ORDER BY route, priority LIMIT $2::bigint
 ) AS waiting
 
--- name: route_waiting (sqlite)
-SELECT count(*) FROM (
-  SELECT 1 FROM delivery_state INDEXED BY delivery_state_ready
-  WHERE disposition = 0 AND hold = 0 AND route = ?1 LIMIT ?2
-)
-
--- name: route_blocked (postgres)
+-- name: route_blocked
 -- Deliveries of one route that await their turn in a lock or sequence, up to a cap. $1 route $2 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state
+  SELECT 1 FROM {schema}.delivery_state /* INDEXED BY delivery_state_aside */
   WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold + 0 = 3 AND route = $1::bigint
   ORDER BY route, share, flow LIMIT $2::bigint
 ) AS blocked
-
--- name: route_blocked (sqlite)
-SELECT count(*) FROM (
-  SELECT 1 FROM delivery_state INDEXED BY delivery_state_aside
-  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold + 0 = 3 AND route = ?1 LIMIT ?2
-)
 
 -- name: due (postgres)
 -- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
 -- route and priority, plus the due rows. Leases last at most an hour, so the index scan stops there.
 -- $1 now $2 cap $3 route limit
 WITH RECURSIVE
-route (route) AS (
-  (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
-  UNION ALL
-  SELECT (SELECT s.route FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route ORDER BY s.route LIMIT 1)
-  FROM route r WHERE r.route IS NOT NULL
-),
+{waiting_routes},
 place (route, priority) AS MATERIALIZED (
   SELECT r.route, p.priority
   FROM (SELECT route FROM route WHERE route IS NOT NULL LIMIT $3::bigint) r
@@ -107,20 +66,11 @@ WHERE disposition <= 1
   AND disposition = 1
 
 -- name: due (sqlite)
--- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
--- route and priority, plus the due rows.
--- ?1 now ?2 cap ?3 route limit
 WITH RECURSIVE
-route (route) AS (
-  SELECT min(route) FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0
-  UNION ALL
-  SELECT (SELECT min(s.route) FROM delivery_state s INDEXED BY delivery_state_ready
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route)
-  FROM route r WHERE r.route IS NOT NULL
-  LIMIT ?3
-),
+{waiting_routes},
 place (route, priority) AS MATERIALIZED (
-  SELECT r.route, p.column1 FROM route r CROSS JOIN (VALUES (0), (1), (2), (3)) p WHERE r.route IS NOT NULL
+  SELECT r.route, p.column1
+  FROM (SELECT route FROM route WHERE route IS NOT NULL LIMIT ?3) r CROSS JOIN (VALUES (0), (1), (2), (3)) p
 ),
 ends (oldest, next) AS (
   SELECT (SELECT s.available_at FROM delivery_state s INDEXED BY delivery_state_ready
@@ -280,15 +230,10 @@ SELECT position, count(*), min(available_at) FROM (
   LIMIT ?5
 ) GROUP BY position
 
--- name: due_isolated (postgres)
+-- name: due_isolated
 -- The limit scopes and the pool of the due deliveries that need an isolated process. $1 now $2 cap
 SELECT d.handler, d.destination, d.tenant, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
-FROM (SELECT seq FROM {schema}.delivery_state
+FROM (SELECT seq FROM {schema}.delivery_state /* INDEXED BY delivery_state_solo */
       WHERE disposition = 0 AND hold = 0 AND stage = 2 AND available_at <= $1::bigint
       ORDER BY route, available_at, seq LIMIT $2::bigint) s
-CROSS JOIN LATERAL (SELECT handler, destination, tenant FROM {schema}.delivery WHERE seq = s.seq OFFSET 0) d
-
--- name: due_isolated (sqlite)
-SELECT d.handler, d.destination, d.tenant, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
-FROM delivery_state s INDEXED BY delivery_state_solo CROSS JOIN delivery d ON d.seq = s.seq
-WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.available_at <= ?1 LIMIT ?2
+CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d

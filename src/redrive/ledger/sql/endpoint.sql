@@ -104,25 +104,15 @@ UPDATE {schema}.managed_endpoint SET last_notice = 'failing' WHERE destination_i
 SELECT greatest(blocked_until, CASE WHEN breaker = 1 THEN breaker_until ELSE 0 END) FROM {schema}.gate
 WHERE kind = 2 AND name = $1::text
 
--- name: endpoint_lock_deliveries (postgres)
+-- name: endpoint_lock_deliveries
 -- Lock deliveries in seq order. $1 seqs
 SELECT seq FROM {schema}.delivery_state WHERE seq = ANY ($1::text::bigint[]) ORDER BY seq FOR UPDATE
 
--- name: endpoint_lock_deliveries (sqlite)
--- No-op: the transaction already holds SQLite's write lock. ?1 unused
-SELECT 1 WHERE ?1 IS NULL
-
--- name: endpoint_delivery_states (postgres)
+-- name: endpoint_delivery_states
 -- Deliveries as redelivery.DeliveryState, in seq order. $1 seqs
 SELECT s.seq, s.disposition, s.hold, s.generation, s.fence, s.available_at, s.deadline_at,
        (SELECT x.dead_letter FROM {schema}.dead_letter x WHERE x.seq = s.seq AND x.state || '' = 'open')
 FROM {schema}.delivery_state s WHERE s.seq = ANY ($1::text::bigint[])
-ORDER BY s.seq
-
--- name: endpoint_delivery_states (sqlite)
-SELECT s.seq, s.disposition, s.hold, s.generation, s.fence, s.available_at, s.deadline_at,
-       (SELECT x.dead_letter FROM dead_letter x WHERE x.seq = s.seq AND x.state || '' = 'open')
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value
 ORDER BY s.seq
 
 -- name: endpoint_recoverable

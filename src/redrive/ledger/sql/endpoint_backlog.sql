@@ -66,20 +66,13 @@ WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (0, 4)
 ORDER BY d.destination, d.seq LIMIT $6::bigint
 
--- name: endpoint_delivered_places (postgres)
+-- name: endpoint_delivered_places
 -- The last delivered position of each sequence. $1 JSON object of the first seq to consider, by key ID
-SELECT j.key::bigint,
-       (SELECT max(m.place) FROM {schema}.order_member m
-        WHERE m.key_id = j.key::bigint AND m.seq > j.value::bigint
+SELECT CAST(j.key AS bigint),
+       (SELECT max(m.place) FROM {schema}.order_member m /* INDEXED BY order_member_by_key */
+        WHERE m.key_id = CAST(j.key AS bigint) AND m.seq > j.value::bigint
           AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = m.seq) IN (2, 3))
 FROM json_each_text($1::text::json) j
-
--- name: endpoint_delivered_places (sqlite)
-SELECT CAST(j.key AS INTEGER),
-       (SELECT max(m.place) FROM order_member m INDEXED BY order_member_by_key
-        WHERE m.key_id = CAST(j.key AS INTEGER) AND m.seq > j.value
-          AND (SELECT s.disposition FROM delivery_state s WHERE s.seq = m.seq) IN (2, 3))
-FROM json_each(?1) j
 
 -- name: endpoint_would_reorder
 -- Whether an endpoint has a pending event that would be the first to overtake a failed one of its sequence. $1 destination
@@ -134,18 +127,12 @@ SELECT seq, expired_at FROM (
 SELECT x.dead_letter, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = x.seq), x.died_at
 FROM {schema}.dead_letter x WHERE x.seq = $1::bigint AND x.state || '' = 'open'
 
--- name: endpoint_failed_heads (postgres)
+-- name: endpoint_failed_heads
 -- The ID of each sequence's first delivery, if it has failed. $1 key IDs
-SELECT k.key_id, (SELECT (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = s.seq) FROM {schema}.delivery_state s
+SELECT k.value, (SELECT (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = s.seq) FROM {schema}.delivery_state s
                   WHERE s.disposition + 0 = 4 AND s.seq = (
-                    SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = k.key_id ORDER BY q.place, q.seq LIMIT 1))
-FROM unnest($1::text::bigint[]) k (key_id)
-
--- name: endpoint_failed_heads (sqlite)
-SELECT k.value, (SELECT (SELECT d.delivery_id FROM delivery d WHERE d.seq = s.seq) FROM delivery_state s
-                 WHERE s.disposition + 0 = 4 AND s.seq = (
-                   SELECT q.seq FROM order_queue q WHERE q.key_id = k.value ORDER BY q.place, q.seq LIMIT 1))
-FROM json_each(?1) k
+                    SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = k.value ORDER BY q.place, q.seq LIMIT 1))
+FROM unnest($1::text::bigint[]) AS k (value)
 
 -- name: endpoint_blocker_changes
 -- The enabled endpoints that have become blocked, or whose notified blocker has been resolved.

@@ -19,17 +19,13 @@ RETURNING coalesce(healthy_at, 0)
 -- $1 destination $2 now
 UPDATE {schema}.breaker_window SET healthy_at = $2::bigint WHERE destination = $1::text
 
--- name: failing_work_load (postgres)
+-- name: failing_work_load
 -- The streaks of some tenants, those with postponed jobs, and the newest. $1 destination $2 JSON array of tenants
 SELECT * FROM {schema}.failing_work
 WHERE destination = $1::text AND tenant = ANY (ARRAY(SELECT json_array_elements_text($2::text::json)))
-UNION SELECT * FROM {schema}.failing_work WHERE destination = $1::text AND queues IS NOT NULL
-UNION (SELECT * FROM {schema}.failing_work WHERE destination = $1::text ORDER BY first_at DESC LIMIT 100)
-
--- name: failing_work_load (sqlite)
-SELECT * FROM failing_work WHERE destination = ?1 AND tenant IN (SELECT value FROM json_each(?2))
-UNION SELECT * FROM failing_work INDEXED BY failing_work_postponed WHERE destination = ?1 AND queues IS NOT NULL
-UNION SELECT * FROM (SELECT * FROM failing_work WHERE destination = ?1 ORDER BY first_at DESC LIMIT 100)
+UNION SELECT * FROM {schema}.failing_work /* INDEXED BY failing_work_postponed */
+      WHERE destination = $1::text AND queues IS NOT NULL
+UNION SELECT * FROM (SELECT * FROM {schema}.failing_work WHERE destination = $1::text ORDER BY first_at DESC LIMIT 100) AS newest
 
 -- name: failing_work_slowed
 -- $1 tenant, or null for all $2 limit

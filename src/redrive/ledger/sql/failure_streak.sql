@@ -1,13 +1,10 @@
 -- The failures of webhook destinations since their last success.
 
--- name: failure_streaks_among (postgres)
+-- name: failure_streaks_among
 -- The given destinations that have a streak. $1 JSON array of destination IDs
-SELECT f.destination_id FROM json_array_elements_text($1::text::json) AS j (destination_id)
+SELECT f.destination_id FROM json_array_elements_text($1::text::json) AS j (value)
 CROSS JOIN LATERAL (SELECT f.destination_id FROM {schema}.failure_streak f
-                    WHERE f.destination_id = j.destination_id OFFSET 0) AS f
-
--- name: failure_streaks_among (sqlite)
-SELECT f.destination_id FROM json_each(?1) j CROSS JOIN failure_streak f ON f.destination_id = j.value
+                    WHERE f.destination_id = j.value OFFSET 0) AS f
 
 -- name: failure_streak_add
 -- Start or extend the streak of a destination, unless a person has disabled it. $1 destination $2 now $3 failures

@@ -42,29 +42,21 @@ SELECT count(*), group_concat(seq) FILTER (WHERE last_category IS NOT NULL) FROM
   LIMIT ?4
 )
 
--- name: failures_dead (postgres)
+-- name: failures_dead
 -- The seqs of open dead letters, tenant by tenant. $1 cap
 SELECT string_agg(seq::text, ',') FROM (
-  SELECT seq FROM {schema}.dead_letter WHERE state = 'open' ORDER BY tenant, dead_letter LIMIT $1::bigint
+  SELECT seq FROM {schema}.dead_letter /* INDEXED BY dead_letter_by_tenant */ WHERE state = 'open'
+  ORDER BY tenant, dead_letter LIMIT $1::bigint
 ) AS letters
 
--- name: failures_dead (sqlite)
-SELECT group_concat(seq) FROM (SELECT seq FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?1)
-
--- name: failures_dead_tenant (postgres)
+-- name: failures_dead_tenant
 -- The seqs of a tenant's newest open dead letters. $1 cap $2 tenant
 SELECT string_agg(seq::text, ',') FROM (
-  SELECT seq FROM {schema}.dead_letter
+  SELECT seq FROM {schema}.dead_letter /* INDEXED BY dead_letter_by_tenant */
   WHERE state = 'open' AND (tenant, dead_letter) >= ($2::text, -1)
     AND (tenant, dead_letter) <= ($2::text, 9223372036854775807)
   ORDER BY tenant DESC, dead_letter DESC LIMIT $1::bigint
 ) AS letters
-
--- name: failures_dead_tenant (sqlite)
-SELECT group_concat(seq) FROM (
-  SELECT seq FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' AND tenant = ?2
-  ORDER BY dead_letter DESC LIMIT ?1
-)
 
 -- name: failures_dead_by_age (postgres)
 -- JSON arrays of the open dead letters' seqs, negated if expected: one for each tenant before a time, and one for the rest.
@@ -91,14 +83,11 @@ WHERE seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (valu
 -- The seqs of the newest deliveries. $1 cap
 SELECT seq FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint
 
--- name: failures_newest_tenant (postgres)
+-- name: failures_newest_tenant
 -- The seqs of a tenant's newest deliveries. $1 cap $2 tenant
-SELECT seq FROM {schema}.delivery
+SELECT seq FROM {schema}.delivery /* INDEXED BY delivery_by_tenant */
 WHERE (tenant, seq) >= ($2::text, -1) AND (tenant, seq) <= ($2::text, 9223372036854775807)
 ORDER BY tenant DESC, seq DESC LIMIT $1::bigint
-
--- name: failures_newest_tenant (sqlite)
-SELECT seq FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?2 ORDER BY seq DESC LIMIT ?1
 
 -- name: failures_tenant_samples (postgres)
 -- Tenants' newest deliveries, and those on both sides of a seq. $1 JSON array of [tenant, seq] $2 cap per range
@@ -144,7 +133,7 @@ CROSS JOIN json_each((
   )
 )) AS i
 
--- name: failures_count (postgres)
+-- name: failures_count
 -- Count the given deliveries that are waiting after a failure or are open dead letters, as failures.FailureCount.
 -- Flag 128 marks a snooze. s.attempt includes a running attempt (disposition 1).
 -- A snooze with a status is a running duplicate, which counts as a failure.
@@ -174,13 +163,13 @@ WITH failed AS MATERIALIZED (
            SELECT 1 FROM {schema}.order_queue b WHERE b.seq <> s.seq AND b.key_id = (
              SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
            LIMIT 10000) AS behind) END AS blocked
-  FROM json_array_elements_text($1::text::json) AS j (seq)
-  CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint OFFSET 0) s
+  FROM json_array_elements_text($1::text::json) AS j (value)
+  CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s /* NOT INDEXED */ WHERE s.seq = j.value::bigint OFFSET 0) s
   LEFT JOIN LATERAL (SELECT l.category, l.died_at, l.cause, l.scope, l.mark FROM {schema}.dead_letter l
                      WHERE s.disposition = 4 AND l.seq = s.seq AND l.state || '' = 'open' OFFSET 0) l ON true
   CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.event_seq FROM {schema}.delivery d
                       WHERE d.seq = s.seq OFFSET 0) d
-  LEFT JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = s.seq ORDER BY a.fence DESC LIMIT 1) a ON true
+  {last_attempt}
   WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)
      -- The reservations of a running replay need no action.
      OR (l.died_at IS NOT NULL AND (s.blocked_us IS NULL OR (
@@ -201,87 +190,24 @@ SELECT handler, destination, tenant, category, status, error, location,
 FROM (SELECT *, ($2::bigint - first_at) / $3::bigint AS age FROM failed) AS aged
 GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
 
--- name: failures_count (sqlite)
-WITH failed AS MATERIALIZED (
-  SELECT s.seq, d.handler, d.destination, d.tenant, coalesce(l.category, s.last_category) AS category, a.status,
-         CASE WHEN a.status IS NULL THEN a.excerpt END AS error, a.location, a.worker, l.died_at, l.mark,
-         CASE WHEN l.cause = 'imported' THEN l.scope END AS task,
-         (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq) AS event_type,
-         coalesce((SELECT f.ended_at FROM attempt f WHERE f.seq = s.seq AND f.category = a.category
-                   ORDER BY f.fence LIMIT 1), l.died_at, d.first_due_at) AS first_at,
-         CASE WHEN s.disposition <= 1 AND s.last_category = 'own_fault' THEN ?2
-              ELSE coalesce(a.ended_at, l.died_at, d.first_due_at) END AS last_at,
-         s.disposition <= 1 AND ((a.flags & 128 <> 0 AND a.status IS NULL) OR (s.attempt <= s.disposition AND s.generation = 0
-           AND s.last_category IN ('throttled', 'shutdown', 'destination_disabled'))) AS is_postponed,
-         s.disposition <= 1 AND (s.attempt - s.disposition >= ?4 OR s.own_faults >= ?4
-                                 OR (s.fence - s.disposition >= ?4 AND {is_unstarted})
-                                 OR (s.generation > 0 AND s.attempt > s.disposition)) AS is_repeated,
-         CASE WHEN s.blocked_us IS NULL OR s.blocked_at IS NOT NULL THEN 0
-              -- A delivery that is being replayed keeps its sequence waiting, but not because it is failing.
-              WHEN s.disposition <= 1 AND s.generation > 0 AND s.attempt = s.disposition THEN 0
-              WHEN (SELECT count(*) FROM redrive_item i
-                    WHERE i.seq = s.seq AND i.state || '' = 'to_go'
-                      AND i.dead_letter <= (SELECT r.reserved_to FROM redrive r WHERE r.redrive = i.redrive)
-                      AND (SELECT x.state FROM dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') > 0 THEN 0
-              ELSE (SELECT count(*) FROM (
-           SELECT 1 FROM order_queue b WHERE b.seq <> s.seq AND b.key_id = (
-             SELECT q.key_id FROM order_queue q WHERE q.seq = s.seq AND q.key_id & 1 = 1)
-           LIMIT 10000) AS behind) END AS blocked
-  FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
-  LEFT JOIN dead_letter l ON s.disposition = 4 AND l.seq = s.seq AND +l.state = 'open'
-  CROSS JOIN delivery d ON d.seq = s.seq
-  LEFT JOIN attempt a ON a.seq = s.seq AND a.fence = (SELECT max(fence) FROM attempt WHERE seq = s.seq)
-  WHERE (s.disposition <= 1 AND s.last_category IS NOT NULL)
-     -- The reservations of a running replay need no action.
-     OR (l.died_at IS NOT NULL AND (s.blocked_us IS NULL OR (
-       SELECT count(*) FROM redrive_item i
-       WHERE i.seq = s.seq AND i.state || '' = 'to_go'
-         AND (SELECT r.state = 'releasing' AND r.reserved_to > 0 FROM redrive r WHERE r.redrive = i.redrive)) = 0))
-)
-SELECT handler, destination, tenant, category, status, error, location,
-       count(*) - count(died_at), count(died_at), count(*) FILTER (WHERE is_postponed), min(first_at), max(last_at),
-       count(*) FILTER (WHERE is_repeated), min(first_at) FILTER (WHERE is_repeated),
-       min(CASE WHEN mark IS NULL THEN died_at ELSE ?2 END), max(seq), max(worker),
-       count(*) FILTER (WHERE age = 11), count(*) FILTER (WHERE age = 10), count(*) FILTER (WHERE age = 9),
-       count(*) FILTER (WHERE age = 8), count(*) FILTER (WHERE age = 7), count(*) FILTER (WHERE age = 6),
-       count(*) FILTER (WHERE age = 5), count(*) FILTER (WHERE age = 4), count(*) FILTER (WHERE age = 3),
-       count(*) FILTER (WHERE age = 2), count(*) FILTER (WHERE age = 1), count(*) FILTER (WHERE age = 0),
-       sum(blocked), task, event_type,
-       min(seq) FILTER (WHERE died_at IS NOT NULL), max(seq) FILTER (WHERE died_at IS NOT NULL)
-FROM (SELECT *, (?2 - first_at) / ?3 AS age FROM failed) AS aged
-GROUP BY handler, destination, tenant, category, status, error, location, task, event_type
-
--- name: failures_examples (postgres)
+-- name: failures_examples
 -- The ID and last exception message of each delivery. $1 JSON array of seqs
 SELECT d.seq, d.delivery_id, (SELECT a.message FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
-FROM json_array_elements_text($1::text::json) AS j (seq)
-CROSS JOIN LATERAL (SELECT d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.seq = j.seq::bigint OFFSET 0) d
+FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.seq = j.value::bigint OFFSET 0) d
 
--- name: failures_examples (sqlite)
-SELECT d.seq, d.delivery_id, (SELECT a.message FROM attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1)
-FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
-
--- name: failures_destination_names (postgres)
+-- name: failures_destination_names
 -- The tenant and name of each registered destination. $1 JSON array of destination IDs
-SELECT x.* FROM json_array_elements_text($1::text::json) AS j (id)
-CROSS JOIN LATERAL (SELECT destination_id, tenant, name FROM {schema}.destination WHERE destination_id = j.id OFFSET 0) x
+SELECT x.destination_id, x.tenant, x.name FROM json_array_elements_text($1::text::json) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.destination x WHERE x.destination_id = j.value OFFSET 0) x
 
--- name: failures_destination_names (sqlite)
-SELECT x.destination_id, x.tenant, x.name FROM json_each(?1) j CROSS JOIN destination x ON x.destination_id = j.value
-
--- name: failures_successes (postgres)
+-- name: failures_successes
 -- The last success among the given deliveries, by handler, destination and tenant. $1 JSON array of seqs
 SELECT d.handler, d.destination, d.tenant, max(a.ended_at)
-FROM json_array_elements_text($1::text::json) AS j (seq)
+FROM json_array_elements_text($1::text::json) AS j (value)
 CROSS JOIN LATERAL (SELECT a.seq, a.ended_at FROM {schema}.attempt a
-                    WHERE a.seq = j.seq::bigint AND a.outcome IN ('delivered', 'no_op') OFFSET 0) a
+                    WHERE a.seq = j.value::bigint AND a.outcome IN ('delivered', 'no_op') OFFSET 0) a
 CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = a.seq OFFSET 0) d
-GROUP BY d.handler, d.destination, d.tenant
-
--- name: failures_successes (sqlite)
-SELECT d.handler, d.destination, d.tenant, max(a.ended_at)
-FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value CROSS JOIN delivery d ON d.seq = a.seq
-WHERE a.outcome IN ('delivered', 'no_op')
 GROUP BY d.handler, d.destination, d.tenant
 
 -- name: failures_reported_successes
@@ -480,22 +406,16 @@ SELECT min(s.seq), count(*), min(s.available_at) FROM json_each(?2) t CROSS JOIN
 CROSS JOIN delivery_state s NOT INDEXED ON s.seq = j.value
 WHERE s.available_at <= ?3 GROUP BY s.route, s.flow
 
--- name: failure_snapshot_needed (postgres)
+-- name: failure_snapshot_needed
 -- Whether a snapshot exists, or the ledger has enough unfinished deliveries, dead letters or tenant limits to need one.
 -- $1 threshold
 SELECT EXISTS (SELECT 1 FROM {schema}.failure_snapshot)
-    OR (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state WHERE disposition <= 1
-                              ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint) AS s)
-     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter WHERE state = 'open'
+    OR (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state s /* INDEXED BY delivery_state_deadline */ WHERE disposition <= 1
+                              ORDER BY {ends_at} LIMIT $1::bigint) AS s)
+     + (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter /* INDEXED BY dead_letter_by_tenant */ WHERE state = 'open'
                               ORDER BY tenant, dead_letter LIMIT $1::bigint) AS l)
      + (SELECT count(*) FROM (SELECT 1 FROM {schema}.gate
-                              WHERE kind = 3 AND origin IS DISTINCT FROM 'inherited' LIMIT $1::bigint) AS g) >= $1::bigint
-
--- name: failure_snapshot_needed (sqlite)
-SELECT EXISTS (SELECT 1 FROM failure_snapshot)
-    OR (SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1))
-     + (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_by_tenant WHERE state = 'open' LIMIT ?1))
-     + (SELECT count(*) FROM (SELECT 1 FROM gate WHERE kind = 3 AND origin IS NOT 'inherited' LIMIT ?1)) >= ?1
+                              WHERE kind = 3 AND coalesce(origin, '') <> 'inherited' LIMIT $1::bigint) AS g) >= $1::bigint
 
 -- name: failure_snapshot_read
 -- $1 part $2 now

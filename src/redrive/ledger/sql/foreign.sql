@@ -122,32 +122,20 @@ WHERE f.body_hash = $2::text AND f.queue = $1::text AND f.seq <= (SELECT max(seq
   AND (SELECT count(*) FROM {schema}.foreign_letter c WHERE c.parent = f.seq) = 0
 ORDER BY f.seq DESC LIMIT 1
 
--- name: foreign_find (postgres)
+-- name: foreign_find
 -- The imported letters among these deliveries, as foreign_letters._Row. $1 seqs
 SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays, f.foreign_id,
        (SELECT length(d.payload) FROM {schema}.delivery d WHERE d.seq = f.seq)
 FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[])
 
--- name: foreign_find (sqlite)
-SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays, f.foreign_id,
-       (SELECT length(d.payload) FROM delivery d WHERE d.seq = f.seq)
-FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1))
-
--- name: foreign_payloads (postgres)
+-- name: foreign_payloads
 -- $1 seqs
 SELECT seq, payload FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[])
 
--- name: foreign_payloads (sqlite)
-SELECT seq, payload FROM delivery WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: foreign_forget (postgres)
+-- name: foreign_forget
 -- $1 seqs of deleted tombstones $2 1 to keep BullMQ's failures, which stay in the broker and would be imported again
 DELETE FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
   AND ($2::bigint = 0 OR substr(foreign_id, 1, 65) <> coalesce(job_id, '') || ':')
-
--- name: foreign_forget (sqlite)
-DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
-  AND (?2 = 0 OR substr(foreign_id, 1, 65) <> coalesce(job_id, '') || ':')
 
 -- name: foreign_watch_ends
 -- The earliest end of the watch period of a message that a replay has published. A copy's queue is its destination.
@@ -223,14 +211,10 @@ WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
        WHERE s.seq = i.seq AND s.disposition IN (2, 3)) = i.redrive
 ORDER BY i.dead_letter LIMIT $2::bigint
 
--- name: foreign_tasks_silent (postgres)
+-- name: foreign_tasks_silent
 -- The details of replayed Celery tasks that have reported no result. $1 seqs
 SELECT f.seq, d.delivery_id, d.tenant, f.task, f.job_id, f.body_hash, f.expires_at
 FROM {schema}.foreign_letter f CROSS JOIN {schema}.delivery d WHERE d.seq = f.seq AND f.seq = ANY ($1::text::bigint[])
-
--- name: foreign_tasks_silent (sqlite)
-SELECT f.seq, d.delivery_id, d.tenant, f.task, f.job_id, f.body_hash, f.expires_at
-FROM foreign_letter f CROSS JOIN delivery d WHERE d.seq = f.seq AND f.seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_open_letter
 -- The open dead letter of the message with a foreign ID. $1 queue $2 foreign ID

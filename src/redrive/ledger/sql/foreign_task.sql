@@ -1,13 +1,10 @@
 -- The dead letters and results that belong to one Celery task or BullMQ job.
 
--- name: task_ids (postgres)
+-- name: task_ids
 -- The task or job ID of each of these deliveries that has one. $1 seqs
 SELECT job_id FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[]) AND job_id IS NOT NULL
 
--- name: task_ids (sqlite)
-SELECT job_id FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1)) AND job_id IS NOT NULL
-
--- name: task_candidates (postgres)
+-- name: task_candidates
 -- The letters with these task or job IDs, as foreign_tasks.TaskCandidate. $1 JSON array of IDs
 SELECT f.seq, f.job_id, f.task, f.body_hash, f.task_key, f.queue, f.origin,
        (SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq),
@@ -15,14 +12,7 @@ SELECT f.seq, f.job_id, f.task, f.body_hash, f.task_key, f.queue, f.origin,
        (SELECT length(d.payload) FROM {schema}.delivery d WHERE d.seq = f.seq AND f.task_key IS NULL)
 FROM {schema}.foreign_letter f WHERE f.job_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
 
--- name: task_candidates (sqlite)
-SELECT f.seq, f.job_id, f.task, f.body_hash, f.task_key, f.queue, f.origin,
-       (SELECT d.tenant FROM delivery d WHERE d.seq = f.seq),
-       (SELECT d.delivery_id FROM delivery d WHERE d.seq = f.seq),
-       (SELECT length(d.payload) FROM delivery d WHERE d.seq = f.seq AND f.task_key IS NULL)
-FROM foreign_letter f WHERE f.job_id IN (SELECT value FROM json_each(?1))
-
--- name: task_letters (postgres)
+-- name: task_letters
 -- As foreign_tasks.TaskLetter, oldest first. $1 seqs $2 the actor of automatic actions
 SELECT f.seq, f.foreign_id, f.body_hash, f.parent, f.replays, f.task_key IS NOT NULL,
        (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = f.seq),
@@ -37,42 +27,18 @@ SELECT f.seq, f.foreign_id, f.body_hash, f.parent, f.replays, f.task_key IS NOT 
        AND (SELECT count(*) FROM {schema}.foreign_letter c WHERE c.parent = f.seq) = 0
 FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[]) ORDER BY f.seq
 
--- name: task_letters (sqlite)
-SELECT f.seq, f.foreign_id, f.body_hash, f.parent, f.replays, f.task_key IS NOT NULL,
-       (SELECT s.disposition FROM delivery_state s WHERE s.seq = f.seq),
-       (SELECT max(x.dead_letter) FROM dead_letter x WHERE x.seq = f.seq AND x.state || '' = 'open'),
-       coalesce((SELECT x.died_at FROM dead_letter x WHERE x.seq = f.seq AND x.generation = 0),
-                (SELECT d.first_queued_at FROM delivery d WHERE d.seq = f.seq), 0),
-       (SELECT coalesce(max(a.started_at), 0) FROM attempt a WHERE a.seq = f.seq AND a.outcome = 'delivered'),
-       (SELECT coalesce(max(t.at), 0) FROM transition t WHERE t.seq = f.seq AND t.kind = 'task_succeeded'),
-       (SELECT coalesce(max(t.at), 0) FROM transition t
-        WHERE t.seq = f.seq AND t.kind IN ('discarded', 'corrected', 'confirmed') AND t.actor <> ?2),
-       (SELECT count(*) FROM redrive_item i WHERE i.seq = f.seq AND i.state || '' = 'under_way') > 0
-       AND (SELECT count(*) FROM foreign_letter c WHERE c.parent = f.seq) = 0
-FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1)) ORDER BY f.seq
-
--- name: task_further_failures (postgres)
+-- name: task_further_failures
 -- The seq and report digest of each further failure. $1 seqs
 SELECT seq, category FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[]) AND kind = 'task_failed'
 
--- name: task_further_failures (sqlite)
-SELECT seq, category FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND kind = 'task_failed'
-
--- name: task_chord_members (postgres)
+-- name: task_chord_members
 -- The deliveries that were imported as members of a Celery chord. $1 seqs
 SELECT seq FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[]) AND {transition_code} = 'chord_member'
 
--- name: task_chord_members (sqlite)
-SELECT seq FROM transition WHERE seq IN (SELECT value FROM json_each(?1)) AND {transition_code} = 'chord_member'
-
--- name: task_results (postgres)
+-- name: task_results
 -- $1 JSON array of task keys
 SELECT task_key, failed_at, owed_since, succeeded_at, started_at, returns_by FROM {schema}.foreign_task
 WHERE task_key = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
-
--- name: task_results (sqlite)
-SELECT task_key, failed_at, owed_since, succeeded_at, started_at, returns_by FROM foreign_task
-WHERE task_key IN (SELECT value FROM json_each(?1))
 
 -- name: task_results_save
 -- Parameters in column order.
@@ -82,14 +48,10 @@ ON CONFLICT (task_key) DO UPDATE
 SET failed_at = excluded.failed_at, owed_since = excluded.owed_since, succeeded_at = excluded.succeeded_at,
     started_at = excluded.started_at, returns_by = excluded.returns_by, updated_at = excluded.updated_at
 
--- name: task_awaiting_redelivery (postgres)
+-- name: task_awaiting_redelivery
 -- $1 seqs $2 now
 SELECT f.seq FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[])
   AND (SELECT t.returns_by FROM {schema}.foreign_task t WHERE t.task_key = f.task_key) > $2::bigint
-
--- name: task_awaiting_redelivery (sqlite)
-SELECT f.seq FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1))
-  AND (SELECT t.returns_by FROM foreign_task t WHERE t.task_key = f.task_key) > ?2
 
 -- name: task_results_oldest
 SELECT min(updated_at) FROM {schema}.foreign_task

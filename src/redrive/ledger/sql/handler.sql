@@ -63,19 +63,14 @@ GROUP BY 1, 2
 SELECT start_at, succeeded, failed, histogram::text, categories::text FROM {schema}.handler_period
 WHERE minutes = $1::integer AND start_at BETWEEN $2::bigint AND $3::bigint AND handler = $4::text
 
--- name: handler_routes (postgres)
+-- name: handler_routes
 -- The handler of each route that has waiting deliveries. $1 routes
-SELECT r.route, (
-  SELECT d.handler FROM {schema}.delivery d
-  WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.route
-                 ORDER BY s.priority, s.available_at LIMIT 1))
-FROM unnest($1::text::bigint[]) AS r (route)
-
--- name: handler_routes (sqlite)
 SELECT r.value, (
-  SELECT d.handler FROM delivery_state s INDEXED BY delivery_state_ready CROSS JOIN delivery d ON d.seq = s.seq
-  WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.value LIMIT 1)
-FROM json_each(?1) r
+  SELECT d.handler FROM {schema}.delivery d
+  WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_ready */
+                 WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.value
+                 ORDER BY s.priority, s.available_at LIMIT 1))
+FROM unnest($1::text::bigint[]) AS r (value)
 
 -- name: handler_waiting (postgres)
 -- For each route and priority with waiting deliveries that are not held: their capped count, how many of those are due,
@@ -103,45 +98,27 @@ WITH w (route, counts) AS MATERIALIZED (
 )
 SELECT route, counts ->> 0, counts ->> 1, counts ->> 2 FROM w WHERE counts ->> 0 > 0
 
--- name: handler_held (postgres)
+-- name: handler_held
 -- The handler and count of each route among a capped number of held deliveries. $1 cap
 SELECT (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = g.seq), g.total FROM (
   SELECT min(seq) AS seq, count(*) AS total
-  FROM (SELECT seq, route FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint) AS s
+  FROM (SELECT seq, route FROM {schema}.delivery_state /* INDEXED BY delivery_state_held */ WHERE hold <> 0
+        ORDER BY flow LIMIT $1::bigint) AS s
   GROUP BY route
 ) AS g
 
--- name: handler_held (sqlite)
-SELECT (SELECT d.handler FROM delivery d WHERE d.seq = g.seq), g.total FROM (
-  SELECT min(seq) AS seq, count(*) AS total
-  FROM (SELECT seq, route FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 LIMIT ?1)
-  GROUP BY route
-) g
-
--- name: handler_running (postgres)
--- The handler and lease count of each route. Leases last at most an hour, so the index scan stops there.
+-- name: handler_running
+-- The handler and lease count of each route.
 SELECT (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = g.seq), g.total FROM (
-  SELECT min(seq) AS seq, count(*) AS total FROM {schema}.delivery_state
-  WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
-                             <= (SELECT {schema}.clock_us()) + 3600000000
-    AND disposition = 1
+  SELECT min(seq) AS seq, count(*) AS total FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
+  WHERE {is_leased}
   GROUP BY route
 ) AS g
 
--- name: handler_running (sqlite)
-SELECT (SELECT d.handler FROM delivery d WHERE d.seq = g.seq), g.total FROM (
-  SELECT min(seq) AS seq, count(*) AS total FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1
-  GROUP BY route
-) g
-
--- name: handler_dead (postgres)
+-- name: handler_dead
 -- The count of each handler among a capped number of open dead letters. $1 cap
 SELECT handler, count(*) FROM (
-  SELECT handler FROM {schema}.dead_letter WHERE state = 'open'
+  SELECT handler FROM {schema}.dead_letter /* INDEXED BY dead_letter_open */ WHERE state = 'open'
   ORDER BY destination, cause, category, dead_letter LIMIT $1::bigint
 ) AS letters
-GROUP BY handler
-
--- name: handler_dead (sqlite)
-SELECT handler, count(*) FROM (SELECT handler FROM dead_letter INDEXED BY dead_letter_open WHERE state = 'open' LIMIT ?1)
 GROUP BY handler

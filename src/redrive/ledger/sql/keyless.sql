@@ -1,24 +1,15 @@
 -- Ledger retention of keyless work, which leaves no tombstone.
 
--- name: keyless_deliveries (postgres)
+-- name: keyless_deliveries
 -- The ID and key of deliveries, and whether the key names a series of jobs with random IDs. $1 seqs
 SELECT seq, delivery_id, handler, tenant, key, event_seq, if_pending IS NOT NULL FROM {schema}.delivery
 WHERE seq = ANY ($1::text::bigint[])
 
--- name: keyless_deliveries (sqlite)
-SELECT seq, delivery_id, handler, tenant, key, event_seq, if_pending IS NOT NULL FROM delivery
-WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: keyless_events (postgres)
+-- name: keyless_events
 -- The ID and key of the given events whose payload and deliveries have been deleted. $1 event_seqs
 SELECT event_seq, event_id, tenant, event_key FROM {schema}.event
 WHERE event_seq = ANY ($1::text::bigint[]) AND purged_at + 0 IS NOT NULL
   AND NOT EXISTS (SELECT 1 FROM {schema}.delivery d WHERE d.event_seq = event.event_seq OFFSET 0)
-
--- name: keyless_events (sqlite)
-SELECT event_seq, event_id, tenant, event_key FROM event
-WHERE event_seq IN (SELECT value FROM json_each(?1)) AND purged_at + 0 IS NOT NULL
-  AND NOT EXISTS (SELECT 1 FROM delivery d WHERE d.event_seq = event.event_seq)
 
 -- name: keyless_forget_identities (postgres)
 -- $1 concatenated delivery IDs

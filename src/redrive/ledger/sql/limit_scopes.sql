@@ -31,29 +31,17 @@ ON CONFLICT (kind, name) DO NOTHING
 
 -- name: limit_scope_find
 -- One gate, as StoredScope. $1 kind $2 name
-SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
-       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
-       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
-       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
+SELECT {gate_columns}
 FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 
 -- name: limit_scope_find_many
 -- The gates of any kind with these names, as StoredScope. $1 JSON object whose keys are the names
-SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
-       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
-       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
-       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
+SELECT {gate_columns}
 FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name = ANY (ARRAY(SELECT key FROM json_each($1::text::json)))
 
 -- name: limit_scope_list
 -- The gates of one origin, or else all except the inherited ones, as StoredScope. $1 kind or null $2 origin or null
-SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
-       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
-       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
-       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
+SELECT {gate_columns}
 FROM {schema}.gate g
 WHERE ($1::smallint IS NULL OR g.kind = $1::smallint)
   AND CASE WHEN $2::text IS NULL THEN coalesce(g.origin, '') <> 'inherited' ELSE g.origin = $2::text END
@@ -71,11 +59,7 @@ ORDER BY g.name LIMIT $4::bigint
 
 -- name: limit_scope_list_blocked
 -- The gates that are blocked or whose circuit breaker is not closed, as StoredScope. $1 now
-SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
-       g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
-       g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
-       (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
-        WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
+SELECT {gate_columns}
 FROM {schema}.gate g WHERE g.blocked_until > $1::bigint OR g.breaker <> 0 ORDER BY g.kind, g.name
 
 -- name: limit_scope_capacities
@@ -91,24 +75,16 @@ WHERE coalesce(g.origin, '') <> 'inherited' OR g.tat_ns > $1::bigint * 1000 - le
    OR (SELECT 1 FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
        WHERE p.gate = g.gate AND s.fence = p.fence AND s.disposition + 0 = 1 LIMIT 1) IS NOT NULL
 
--- name: limit_scope_seen (postgres)
+-- name: limit_scope_seen
 -- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
 SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text) OR CASE $1::smallint
-  WHEN 1 THEN EXISTS (SELECT 1 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE r ->> 0 = $2::text)
+  WHEN 1 THEN EXISTS (SELECT 1 FROM {schema}.worker w, json_array_elements(w.routes::json) AS r (value)
+                      WHERE r.value ->> 0 = $2::text)
               OR EXISTS (SELECT 1 FROM {schema}.work_counter WHERE handler = $2::text AND handler LIKE 'http/%')
   WHEN 2 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $2::text)
   WHEN 3 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $2::text)
               OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = $2::text)
   ELSE EXISTS (SELECT 1 FROM {schema}.destination WHERE credential = $2::text)
-END
-
--- name: limit_scope_seen (sqlite)
-SELECT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2) OR CASE ?1
-  WHEN 1 THEN EXISTS (SELECT 1 FROM worker w, json_each(w.routes) r WHERE json_extract(r.value, '$[0]') = ?2)
-              OR EXISTS (SELECT 1 FROM work_counter WHERE handler = ?2 AND handler LIKE 'http/%')
-  WHEN 2 THEN EXISTS (SELECT 1 FROM delivery WHERE destination = ?2)
-  WHEN 3 THEN EXISTS (SELECT 1 FROM delivery WHERE tenant = ?2) OR EXISTS (SELECT 1 FROM destination WHERE tenant = ?2)
-  ELSE EXISTS (SELECT 1 FROM destination WHERE credential = ?2)
 END
 
 -- name: destination_has_deliveries
@@ -261,19 +237,13 @@ ON CONFLICT (code, session) DO UPDATE SET count = r.count + excluded.count
 -- No-op: SQLite keeps a single row per error code.
 DELETE FROM rejection WHERE 0
 
--- name: limit_scope_tidy (postgres)
+-- name: limit_scope_tidy
 -- Delete gate rows without restrictions. A locked row is either about to get one or is deleted next time. $1 now
 DELETE FROM {schema}.gate
 WHERE gate = ANY (ARRAY(
   SELECT g.gate FROM {schema}.gate g
   WHERE g.origin IS NULL AND g.blocked_until <= $1::bigint AND g.pause IS NULL AND g.breaker = 0
   FOR UPDATE SKIP LOCKED))
-RETURNING gate
-
--- name: limit_scope_tidy (sqlite)
--- Delete gate rows without restrictions. ?1 now
-DELETE FROM gate
-WHERE origin IS NULL AND blocked_until <= ?1 AND pause IS NULL AND breaker = 0
 RETURNING gate
 
 -- name: limit_scopes_idle
@@ -327,12 +297,8 @@ ORDER BY gate_event DESC LIMIT $3::bigint
 INSERT INTO {schema}.gate_event (at, until_at, kind, name, what, why)
 VALUES ($1::bigint, $2::bigint, $3::smallint, $4::text, $5::text, $6::text)
 
--- name: limit_scope_events_prune (postgres)
+-- name: limit_scope_events_prune
 -- Delete a batch of expired scope history. $1 before $2 limit
 DELETE FROM {schema}.gate_event
 WHERE gate_event = ANY (ARRAY(SELECT gate_event FROM {schema}.gate_event ORDER BY gate_event LIMIT $2::bigint))
   AND at < $1::bigint
-
--- name: limit_scope_events_prune (sqlite)
-DELETE FROM gate_event
-WHERE gate_event IN (SELECT gate_event FROM gate_event ORDER BY gate_event LIMIT ?2) AND at < ?1

@@ -39,11 +39,10 @@ WHERE reason IS NOT NULL OR (published_at <= watched_until AND NOT EXISTS (
 ORDER BY dead_letter LIMIT $2::bigint
 
 -- name: copy_pending
--- The originals that a plan may still copy (see replay_others). $1 now $2 redrive to exclude
+-- The originals that a plan may still copy. $1 redrive to exclude $2 now
 SELECT i.original FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
-WHERE r.selection LIKE '%"copies": true%' AND r.redrive <> $2::bigint AND i.redrive = r.redrive AND i.state = 'to_go'
-  AND r.state IN ('planned', 'releasing', 'halted')
-  AND (r.expires_at > $1::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
+WHERE r.selection LIKE '%"copies": true%' AND r.redrive <> $1::bigint AND i.redrive = r.redrive AND i.state = 'to_go'
+  AND {replay_can_run}
 
 -- name: copy_in_flight
 -- The originals whose copies have no result yet. $1 redrive to exclude
@@ -77,16 +76,10 @@ INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us,
 VALUES ($1::text, 'unchecked ' || $1::text, $2::text, $3::bigint, 60000000, $4::bigint)
 ON CONFLICT (queue) DO NOTHING
 
--- name: copy_sequence_places (postgres)
+-- name: copy_sequence_places
 -- The sequence and position of each delivery that has one. $1 seqs
 SELECT seq, key_id, place FROM {schema}.order_member WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 1
 
--- name: copy_sequence_places (sqlite)
-SELECT seq, key_id, place FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
-
--- name: copy_larger_than (postgres)
+-- name: copy_larger_than
 -- The deliveries whose stored payloads exceed a size. $1 seqs $2 bytes
 SELECT seq FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[]) AND length(payload) > $2::bigint
-
--- name: copy_larger_than (sqlite)
-SELECT seq FROM delivery WHERE seq IN (SELECT value FROM json_each(?1)) AND length(payload) > ?2

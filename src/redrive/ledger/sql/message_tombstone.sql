@@ -1,25 +1,18 @@
 -- The tenants of queue messages whose deliveries are deleted.
 
--- name: message_deliveries (postgres)
+-- name: message_deliveries
 -- $1 seqs
 SELECT seq, delivery_id, tenant, content_type, length(payload) FROM {schema}.delivery
 WHERE seq = ANY ($1::text::bigint[]) AND payload IS NOT NULL
-
--- name: message_deliveries (sqlite)
-SELECT seq, delivery_id, tenant, content_type, length(payload) FROM delivery
-WHERE seq IN (SELECT value FROM json_each(?1)) AND payload IS NOT NULL
 
 -- name: message_tombstone_save
 INSERT INTO {schema}.message_tombstone (id_hash, body_hash, tenant, purged_at)
 VALUES ($1::bigint, $2::bigint, $3::text, $4::bigint)
 ON CONFLICT (id_hash, body_hash) DO UPDATE SET tenant = excluded.tenant, purged_at = excluded.purged_at
 
--- name: message_tombstones (postgres)
+-- name: message_tombstones
 -- $1 ID hashes
 SELECT id_hash, body_hash, tenant FROM {schema}.message_tombstone WHERE id_hash = ANY ($1::text::bigint[])
-
--- name: message_tombstones (sqlite)
-SELECT id_hash, body_hash, tenant FROM message_tombstone WHERE id_hash IN (SELECT value FROM json_each(?1))
 
 -- name: message_tombstones_count
 SELECT count(*) FROM {schema}.message_tombstone WHERE tenant = $1::text AND purged_at IS NOT NULL

@@ -1,18 +1,12 @@
 -- Sources of metrics: counters updated by workers, and gauges of unfinished work.
 
--- name: work_counter_add (postgres)
+-- name: work_counter_add
 -- $1 JSON [[counter, handler, destination, detail, increment], ...] $2 shard $3 now
 INSERT INTO {schema}.work_counter AS c (counter, handler, destination, detail, shard, total, counted_at)
-SELECT e.row ->> 0, e.row ->> 1, e.row ->> 2, e.row ->> 3, $2::smallint, (e.row ->> 4)::bigint, $3::bigint
-FROM json_array_elements($1::text::json) AS e (row)
+SELECT e.value ->> 0, e.value ->> 1, e.value ->> 2, e.value ->> 3, $2::smallint, (e.value ->> 4)::bigint, $3::bigint
+FROM json_array_elements($1::text::json) AS e (value) WHERE true
 ON CONFLICT (counter, handler, destination, detail, shard)
 DO UPDATE SET total = c.total + excluded.total, counted_at = excluded.counted_at
-
--- name: work_counter_add (sqlite)
-INSERT INTO work_counter (counter, handler, destination, detail, shard, total, counted_at)
-SELECT value ->> 0, value ->> 1, value ->> 2, value ->> 3, ?2, value ->> 4, ?3 FROM json_each(?1) WHERE true
-ON CONFLICT (counter, handler, destination, detail, shard)
-DO UPDATE SET total = total + excluded.total, counted_at = excluded.counted_at
 
 -- name: work_counter_places
 -- The (handler, destination) pairs that have their own counters.
@@ -59,14 +53,11 @@ FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
 )
 
--- name: metrics_held (postgres)
+-- name: metrics_held
 -- Count held deliveries, up to a cap. $1 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint
+  SELECT 1 FROM {schema}.delivery_state /* INDEXED BY delivery_state_held */ WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint
 ) AS held
-
--- name: metrics_held (sqlite)
-SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 LIMIT ?1)
 
 -- name: metrics_letters (postgres)
 -- Count open dead letters (estimated above the cap), and find the oldest by a loose index scan over tenants.

@@ -31,12 +31,9 @@ INSERT INTO order_queue (seq, key_id, place)
 SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?1)
 WHERE true ON CONFLICT DO NOTHING
 
--- name: order_wake (postgres)
+-- name: order_wake
 -- $1 key IDs
 INSERT INTO {schema}.order_wakeup (key_id) SELECT unnest($1::text::bigint[])
-
--- name: order_wake (sqlite)
-INSERT INTO order_wakeup (key_id) SELECT value FROM json_each(?1)
 
 -- name: order_settle
 -- Add the time for which a delivery has been blocked so far to its deadline. $1 seq $2 now
@@ -109,7 +106,7 @@ SELECT coalesce(
      AND EXISTS (SELECT 1 FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id)),
   (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = $1::bigint ORDER BY q.place, q.seq LIMIT 1))
 
--- name: order_replay_items (postgres)
+-- name: order_replay_items
 -- A replay's unreleased items in one sequence, in sequence order, as obstacles.ReleaseCandidate.
 -- $1 redrive $2 key_id $3 limit
 SELECT i.dead_letter, i.seq, i.ambiguous, d.handler, d.destination, d.tenant
@@ -120,14 +117,6 @@ CROSS JOIN LATERAL (SELECT i.* FROM {schema}.redrive_item i
 CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = m.seq OFFSET 0) d
 WHERE m.key_id = $2::bigint AND i.seq = m.seq AND i.state = 'to_go'
 ORDER BY m.place, m.seq LIMIT $3::bigint
-
--- name: order_replay_items (sqlite)
-SELECT i.dead_letter, i.seq, i.ambiguous, d.handler, d.destination, d.tenant
-FROM order_member m CROSS JOIN dead_letter x CROSS JOIN redrive_item i
-CROSS JOIN delivery d
-WHERE m.key_id = ?2 AND x.seq = m.seq AND i.redrive = ?1 AND i.dead_letter = x.dead_letter
-  AND i.seq = m.seq AND i.state = 'to_go' AND d.seq = m.seq
-ORDER BY m.place, m.seq LIMIT ?3
 
 -- name: order_job_sequences (sqlite)
 -- For the migration "job_sequences": the deliveries that have a sequence and a destination.

@@ -1,11 +1,11 @@
 -- Recent responses and backlogs by destination, for the overview.
 
--- name: overview_live (postgres)
+-- name: overview_live
 -- Waiting and running counts by destination, over a capped sample of unfinished deliveries. A flow has one
 -- destination, so one lookup per flow is enough. $1 cap
 WITH s AS MATERIALIZED (
-  SELECT s.seq, s.flow, s.disposition FROM {schema}.delivery_state s WHERE disposition <= 1
-  ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint
+  SELECT s.seq, s.flow, s.disposition FROM {schema}.delivery_state s /* INDEXED BY delivery_state_deadline */ WHERE disposition <= 1
+  ORDER BY {ends_at} LIMIT $1::bigint
 ), f AS MATERIALIZED (
   SELECT min(seq) AS seq, count(*) FILTER (WHERE disposition = 0) AS waiting,
          count(*) FILTER (WHERE disposition = 1) AS running
@@ -13,14 +13,6 @@ WITH s AS MATERIALIZED (
 )
 SELECT d.destination, sum(f.waiting)::bigint, sum(f.running)::bigint
 FROM f CROSS JOIN LATERAL (SELECT d.destination FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
-GROUP BY d.destination
-
--- name: overview_live (sqlite)
-WITH s AS MATERIALIZED (
-  SELECT seq, disposition FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
-)
-SELECT d.destination, count(CASE WHEN s.disposition = 0 THEN 1 END), count(CASE WHEN s.disposition = 1 THEN 1 END)
-FROM s CROSS JOIN delivery d ON d.seq = s.seq
 GROUP BY d.destination
 
 -- name: overview_attempts (postgres)
@@ -90,14 +82,11 @@ JOIN {schema}.generation g ON g.seq = i.seq AND g.redrive_item = $1::bigint
 -- Enqueue time of the newest delivery.
 SELECT first_queued_at FROM {schema}.delivery ORDER BY seq DESC LIMIT 1
 
--- name: overview_accepted_tenant (postgres)
+-- name: overview_accepted_tenant
 -- Enqueue time of a tenant's newest delivery. $1 tenant
-SELECT first_queued_at FROM {schema}.delivery
+SELECT first_queued_at FROM {schema}.delivery /* INDEXED BY delivery_by_tenant */
 WHERE (tenant, seq) >= ($1::text, -1) AND (tenant, seq) <= ($1::text, 9223372036854775807)
 ORDER BY tenant DESC, seq DESC LIMIT 1
-
--- name: overview_accepted_tenant (sqlite)
-SELECT first_queued_at FROM delivery INDEXED BY delivery_by_tenant WHERE tenant = ?1 ORDER BY seq DESC LIMIT 1
 
 -- name: overview_destinations
 -- The columns of all registered destinations that their health depends on.
@@ -113,14 +102,10 @@ WHERE tenant = $1::text
 SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
 WHERE destination_id = $1::text
 
--- name: overview_destinations_among (postgres)
+-- name: overview_destinations_among
 -- Like overview_destinations, for the disabled destinations and the given ones. $1 JSON array of IDs
 SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
 WHERE enabled = 0 OR destination_id IN (SELECT json_array_elements_text($1::text::json))
-
--- name: overview_destinations_among (sqlite)
-SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM destination
-WHERE enabled = 0 OR destination_id IN (SELECT value FROM json_each(?1))
 
 -- name: overview_destination_count
 SELECT count(*) FROM {schema}.destination

@@ -135,7 +135,7 @@ FROM (
   WHERE d.tenant = ?3 AND d.seq > ?1 ORDER BY d.seq LIMIT ?2
 )
 
--- name: age_rows (postgres)
+-- name: age_rows
 -- The inputs for extending deadlines, as pauses.Aging. Locks in the given order and skips locked rows.
 -- Merging moves a job's due time and passes its age on, so that age is counted back from the deadline.
 -- $1 JSON array of seqs
@@ -143,7 +143,7 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
        (SELECT x.credential FROM {schema}.destination x
         WHERE x.destination_id = d.destination AND d.handler = 'webhook'),
        CASE WHEN s.generation = 0 AND d.if_pending IS NOT NULL
-            THEN greatest(d.first_queued_at, mod(s.deadline_at, 30000000000000000) - (
+            THEN greatest(d.first_queued_at, s.deadline_at % 30000000000000000 - (
               SELECT (p.spec::json ->> 'max_age')::bigint FROM {schema}.policy p WHERE p.version = d.policy_version))
             WHEN s.generation = 0 THEN greatest(d.first_due_at, d.first_queued_at)
             ELSE (SELECT g.opened_at FROM {schema}.generation g
@@ -158,36 +158,15 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
                       WHERE x.destination_id = d.destination AND x.enabled = 0 AND x.probe_at IS NULL
                         AND NOT EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id))
        END
-FROM json_array_elements_text($1::text::json) AS j (seq)
+FROM json_array_elements_text($1::text::json) AS j (value)
 CROSS JOIN LATERAL (
   SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, s.hold
-  FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint FOR UPDATE SKIP LOCKED
+  FROM {schema}.delivery_state s WHERE s.seq = j.value::bigint FOR UPDATE SKIP LOCKED
 ) AS s
 CROSS JOIN LATERAL (
   SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.first_queued_at, d.if_pending, d.policy_version
   FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0
 ) AS d
-
--- name: age_rows (sqlite)
--- The inputs for extending deadlines, as pauses.Aging. ?1 JSON array of seqs
-SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, d.handler, d.destination, d.tenant,
-       (SELECT x.credential FROM destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook'),
-       CASE WHEN s.generation = 0 AND d.if_pending IS NOT NULL
-            THEN max(d.first_queued_at, s.deadline_at % 30000000000000000 - (
-              SELECT p.spec ->> 'max_age' FROM policy p WHERE p.version = d.policy_version))
-            WHEN s.generation = 0 THEN max(d.first_due_at, d.first_queued_at)
-            ELSE (SELECT g.opened_at FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation) END,
-       coalesce((SELECT max(t.at) FROM transition t
-                 WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
-                   AND t.generation = s.generation), 0),
-       (SELECT o.pool FROM job_options o WHERE o.seq = s.seq),
-       CASE s.hold
-         WHEN 2 THEN (SELECT coalesce(max(t.at), 0) FROM transition t WHERE t.seq = s.seq AND t.kind = 'held')
-         WHEN 1 THEN (SELECT x.disabled_at FROM destination x
-                      WHERE x.destination_id = d.destination AND x.enabled = 0 AND x.probe_at IS NULL
-                        AND NOT EXISTS (SELECT 1 FROM managed_endpoint e WHERE e.destination_id = x.destination_id))
-       END
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: age_extend (postgres)
 -- Extend the deadlines of waiting deliveries. $1 JSON array of [seq, microseconds, generation, fence]
@@ -203,13 +182,9 @@ FROM (SELECT value ->> 0 AS seq, value ->> 1 AS amount FROM json_each(?1)) j
 WHERE delivery_state.seq = j.seq AND disposition + 0 = 0
 RETURNING delivery_state.seq
 
--- name: age_note (postgres)
+-- name: age_note
 -- Record deadline extensions in the history. $1 the JSON passed to age_extend $2 now
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, amount)
-SELECT (e.row ->> 0)::bigint, $2::bigint, 'age_extended', (e.row ->> 2)::integer, (e.row ->> 3)::bigint,
-       (e.row ->> 1)::bigint
-FROM json_array_elements($1::text::json) AS e (row)
-
--- name: age_note (sqlite)
-INSERT INTO transition (seq, at, kind, generation, fence, amount)
-SELECT value ->> 0, ?2, 'age_extended', value ->> 2, value ->> 3, value ->> 1 FROM json_each(?1)
+SELECT (e.value ->> 0)::bigint, $2::bigint, 'age_extended', (e.value ->> 2)::integer, (e.value ->> 3)::bigint,
+       (e.value ->> 1)::bigint
+FROM json_array_elements($1::text::json) AS e (value)

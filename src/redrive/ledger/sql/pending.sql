@@ -59,10 +59,7 @@ WHERE seq = $1::bigint
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, reason, amount)
 VALUES ($1::bigint, $2::bigint, $3::text, 0, $7::bigint, $4::text, $5::text, $6::bigint)
 
--- name: purge_pending_key (postgres)
+-- name: purge_pending_key
 -- Delete the keys whose newest job is being deleted. A locked key is in use again. $1 seqs
 DELETE FROM {schema}.pending_key WHERE key_id = ANY (ARRAY(
   SELECT key_id FROM {schema}.pending_key WHERE seq = ANY ($1::text::bigint[]) FOR UPDATE SKIP LOCKED))
-
--- name: purge_pending_key (sqlite)
-DELETE FROM pending_key WHERE seq IN (SELECT value FROM json_each(?1))

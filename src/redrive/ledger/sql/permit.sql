@@ -59,18 +59,12 @@ DELETE FROM {schema}.permit AS p
 WHERE p.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
   AND (SELECT 1 FROM {schema}.delivery_state s WHERE s.seq = p.seq AND s.fence = p.fence AND s.disposition + 0 = 1) IS NULL
 
--- name: leases_with_names (postgres)
+-- name: leases_with_names
 -- Each lease's seq, fence, handler, destination and tenant, whether or not it has expired.
 SELECT s.seq, s.fence, d.handler, d.destination, d.tenant
-FROM {schema}.delivery_state s
+FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
 CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
-WHERE s.disposition <= 1
-  AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= (SELECT {schema}.clock_us()) + 3600000000
-  AND s.disposition = 1
-
--- name: leases_with_names (sqlite)
-SELECT s.seq, s.fence, d.handler, d.destination, d.tenant
-FROM delivery_state s INDEXED BY delivery_state_leased CROSS JOIN delivery d ON d.seq = s.seq WHERE s.disposition = 1
+WHERE {is_leased}
 
 -- name: permit_grant
 -- Give an existing lease a permit, unless it has or had one. $1 kind $2 name $3 seq $4 fence
@@ -78,36 +72,23 @@ INSERT INTO {schema}.permit AS p (gate, seq, fence)
 SELECT g.gate, $3::bigint, $4::bigint FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0 WHERE p.fence <> excluded.fence
 
--- name: permits_of_leases (postgres)
+-- name: permits_of_leases
 -- Create permits for existing leases when a concurrency limit is added. An expired lease counts until a claim revokes
 -- its permit, because it can still be extended until then.
 -- $1 gate $2 kind $3 name
 INSERT INTO {schema}.permit (gate, seq, fence)
 SELECT $1::bigint, s.seq, s.fence
-FROM {schema}.delivery_state s
+FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
 CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
-WHERE s.disposition <= 1
-  AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= (SELECT {schema}.clock_us()) + 3600000000
-  AND s.disposition = 1
+WHERE {is_leased}
   AND ($3::text = CASE $2::smallint WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
                   ELSE (SELECT x.credential FROM {schema}.destination x
                         WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
        OR ($2::smallint = 3 AND $3::text = d.handler || chr(31) || d.tenant)
-       OR ($2::smallint = 1 AND starts_with($3::text, 'django.')
+       OR ($2::smallint = 1 AND substr($3::text, 1, 7) = 'django.'
            AND $3::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
 ORDER BY s.seq
 ON CONFLICT (gate, seq) DO UPDATE SET fence = excluded.fence, given_away = 0
-
--- name: permits_of_leases (sqlite)
-INSERT OR REPLACE INTO permit (gate, seq, fence, given_away)
-SELECT ?1, s.seq, s.fence, 0
-FROM delivery_state s INDEXED BY delivery_state_leased CROSS JOIN delivery d ON d.seq = s.seq
-WHERE s.disposition = 1
-  AND (?3 = CASE ?2 WHEN 0 THEN '' WHEN 1 THEN d.handler WHEN 2 THEN d.destination WHEN 3 THEN d.tenant
-            ELSE (SELECT x.credential FROM destination x
-                  WHERE x.destination_id = d.destination AND d.handler = 'webhook') END
-       OR (?2 = 3 AND ?3 = d.handler || char(31) || d.tenant)
-       OR (?2 = 1 AND ?3 GLOB 'django.*' AND ?3 = (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)))
 
 -- name: permits_drop
 -- $1 gate

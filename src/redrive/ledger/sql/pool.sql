@@ -43,12 +43,9 @@ SELECT max(seq) IS NOT NULL FROM {schema}.job_options
 SELECT (SELECT max(seq) FROM {schema}.job_options) IS NOT NULL
        OR (SELECT min(tenant) FROM {schema}.destination) = ''
 
--- name: purge_job_options (postgres)
+-- name: purge_job_options
 -- $1 seqs
 DELETE FROM {schema}.job_options WHERE seq = ANY ($1::text::bigint[])
-
--- name: purge_job_options (sqlite)
-DELETE FROM job_options WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: worker_set_pools
 UPDATE {schema}.worker SET pools = $2::text WHERE worker = $1::integer

@@ -33,27 +33,18 @@ WHERE seq = $1::bigint AND disposition + 0 = 1 AND leased_until <= $2::bigint
 SELECT 1 FROM {schema}.delivery_state s JOIN {schema}.worker w ON w.worker = s.leased_by
 WHERE s.seq = $1::bigint AND w.stopped_at <= w.seen_at AND w.stopped_at < s.leased_until
 
--- name: reap_ages (postgres)
+-- name: reap_ages
 -- Waiting deliveries past their maximum age, and whether each can have an expiry instead. $1 now $2 limit $3 offset
 SELECT s.seq, d.envelope_version, s.hold,
        coalesce((SELECT o.expiry_check_at FROM {schema}.job_options o WHERE o.seq = s.seq),
                 (SELECT h.expires_us FROM {schema}.handler h WHERE h.handler = d.handler)) IS NOT NULL
-FROM {schema}.delivery_state s
+FROM {schema}.delivery_state s /* INDEXED BY delivery_state_deadline */
 CROSS JOIN LATERAL (SELECT d.envelope_version, d.handler FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) AS d
-WHERE s.disposition <= 1 AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= $1::bigint
+WHERE s.disposition <= 1 AND {ends_at} <= $1::bigint
   AND s.disposition = 0
-ORDER BY (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END)
+ORDER BY {ends_at}
 LIMIT $2::bigint OFFSET $3::bigint
 FOR UPDATE OF s SKIP LOCKED
-
--- name: reap_ages (sqlite)
-SELECT s.seq, d.envelope_version, s.hold,
-       coalesce((SELECT o.expiry_check_at FROM job_options o WHERE o.seq = s.seq),
-                (SELECT h.expires_us FROM handler h WHERE h.handler = d.handler)) IS NOT NULL
-FROM delivery_state s INDEXED BY delivery_state_deadline CROSS JOIN delivery d ON d.seq = s.seq
-WHERE s.disposition <= 1 AND s.deadline_at <= ?1 AND s.disposition = 0
-ORDER BY s.deadline_at
-LIMIT ?2 OFFSET ?3
 
 -- name: solo_losses
 -- Count a generation's attempts that ended with a lost worker. $1 seq $2 generation

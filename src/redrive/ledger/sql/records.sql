@@ -17,12 +17,9 @@ SELECT worker FROM {schema}.attempt WHERE seq > $1::bigint AND seq <= $2::bigint
 UNION
 SELECT leased_by FROM {schema}.delivery_state WHERE seq > $1::bigint AND seq <= $2::bigint
 
--- name: purge_workers (postgres)
+-- name: purge_workers
 -- Delete workers, unless they have sent a heartbeat since. $1 workers $2 cutoff
 DELETE FROM {schema}.worker WHERE worker = ANY ($1::text::bigint[]) AND seen_at <= $2::bigint
-
--- name: purge_workers (sqlite)
-DELETE FROM worker WHERE worker IN (SELECT value FROM json_each(?1)) AND seen_at <= ?2
 
 -- name: old_replays
 -- Replays that ended, or expired unreleased, by a cutoff. $1 cutoff
@@ -63,9 +60,6 @@ WHERE t.enabled = 0 AND t.name LIKE '%~removed%' AND t.disabled_at <= $1::bigint
 SELECT pause FROM {schema}.pause
 WHERE swept_at <= $1::bigint AND pause NOT IN (SELECT pause FROM {schema}.gate WHERE pause IS NOT NULL)
 
--- name: purge_pauses (postgres)
+-- name: purge_pauses
 -- $1 pauses $2 cutoff
 DELETE FROM {schema}.pause WHERE pause = ANY ($1::text::bigint[]) AND swept_at <= $2::bigint
-
--- name: purge_pauses (sqlite)
-DELETE FROM pause WHERE pause IN (SELECT value FROM json_each(?1)) AND swept_at <= ?2

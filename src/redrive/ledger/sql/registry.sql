@@ -33,13 +33,9 @@ SELECT event_type, version, schema FROM (
   SELECT event_type, version, schema FROM {schema}.version_schema) AS s
 ORDER BY event_type COLLATE "C", coalesce(version, 0)
 
--- name: event_schema_set (postgres)
+-- name: event_schema_set
 INSERT INTO {schema}.event_schema (event_type, schema, updated_at) VALUES ($1::text, $2::text, $3::bigint)
 ON CONFLICT (event_type) DO UPDATE SET schema = excluded.schema, updated_at = excluded.updated_at
-
--- name: event_schema_set (sqlite)
-INSERT INTO event_schema (event_type, schema, updated_at) VALUES (?1, ?2, ?3)
-ON CONFLICT (event_type) DO UPDATE SET schema = ?2, updated_at = ?3
 
 -- name: event_schema_remove
 DELETE FROM {schema}.event_schema WHERE event_type = $1::text

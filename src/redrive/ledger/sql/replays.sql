@@ -9,14 +9,11 @@ VALUES ($1::text, 'freezing', $2::bigint, $3::bigint, $4::text, $5::text, $6::te
         $9::integer, $10::text, $11::bigint, $12::bigint, $10::text, $11::bigint)
 RETURNING redrive
 
--- name: replay_items_insert (postgres)
+-- name: replay_items_insert
 -- $1 redrive $2 JSON array of [dead letter, seq, ambiguous]
 INSERT INTO {schema}.redrive_item (redrive, dead_letter, seq, ambiguous)
-SELECT $1::bigint, (e ->> 0)::bigint, (e ->> 1)::bigint, (e ->> 2)::integer FROM json_array_elements($2::text::json) e
-
--- name: replay_items_insert (sqlite)
-INSERT INTO redrive_item (redrive, dead_letter, seq, ambiguous)
-SELECT ?1, json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?2)
+SELECT $1::bigint, (e.value ->> 0)::bigint, (e.value ->> 1)::bigint, (e.value ->> 2)::integer
+FROM json_array_elements($2::text::json) AS e (value)
 
 -- name: replay_planned
 -- Mark a plan as complete once all its items are inserted. $1 redrive $2 digest $3 selected $4 shown
@@ -107,7 +104,7 @@ SELECT count(CASE WHEN s.attempt = 0 AND s.hold <> 2 THEN 1 END),
 FROM {schema}.redrive_item i JOIN {schema}.delivery_state s ON s.seq = i.seq
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.disposition + 0 = 0
 
--- name: replay_unbegun_lock (postgres)
+-- name: replay_unbegun_lock
 -- Lock, in seq order, the released deliveries that are awaiting or running their first attempt. Locked rows are
 -- skipped, because a handler that records its outcome in its own transaction may hold the lock for minutes.
 -- $1 redrive
@@ -119,10 +116,6 @@ CROSS JOIN LATERAL (
   WHERE s.seq = i.seq AND s.disposition + 0 <= 1 AND s.attempt = s.disposition
   FOR UPDATE SKIP LOCKED
 ) s
-
--- name: replay_unbegun_lock (sqlite)
--- The transaction already holds SQLite's write lock, so every in-flight item counts as locked.
-SELECT seq FROM redrive_item WHERE redrive = ?1 AND state = 'under_way'
 
 -- name: replay_unbegun
 -- Released deliveries without a completed attempt, as redrives.Unstarted. $1 redrive
@@ -202,7 +195,7 @@ ORDER BY i.dead_letter
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state || '' = 'to_go'
 ORDER BY dead_letter LIMIT 1
 
--- name: replay_item_turns (postgres)
+-- name: replay_item_turns
 -- Those of the items that are pending, as replay_scan._ItemTurn. A key is busy while an attempt runs. A lock that other
 -- jobs await does not count, because it may never be free: the item must join its queue. $1 items $2 redrive
 SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
@@ -212,8 +205,8 @@ SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.r
         FROM {schema}.order_turn t WHERE t.key_id = m.key_id)
        OR (SELECT count(*) = 1 AND max((SELECT h.disposition FROM {schema}.delivery_state h WHERE h.seq = q.seq)) = 1
            FROM (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = l.key_id ORDER BY q.place LIMIT 2) AS q)
-FROM unnest($1::text::bigint[]) AS j (number)
-CROSS JOIN LATERAL (SELECT * FROM {schema}.redrive_item i WHERE i.redrive = $2::bigint AND i.dead_letter = j.number OFFSET 0) i
+FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.redrive_item i WHERE i.redrive = $2::bigint AND i.dead_letter = j.value OFFSET 0) i
 LEFT JOIN LATERAL (
   SELECT s.seq, s.route FROM {schema}.delivery_state s
   WHERE s.seq = i.seq AND (SELECT x.state = 'open' AND x.seq = i.seq FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter)
@@ -222,38 +215,14 @@ LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member m WHERE m.seq = s.seq AND
 LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member l WHERE l.seq = s.seq AND l.key_id & 1 = 0 OFFSET 0) l ON true
 WHERE i.state = 'to_go'
 
--- name: replay_item_turns (sqlite)
-SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
-       (SELECT q.seq FROM order_queue q WHERE q.key_id = m.key_id AND (q.place, q.seq) < (m.place, m.seq)
-        ORDER BY q.place DESC, q.seq DESC LIMIT 1),
-       (SELECT (SELECT h.disposition FROM delivery_state h WHERE h.seq = t.seq) = 1
-        FROM order_turn t WHERE t.key_id = m.key_id)
-       OR (SELECT count(*) = 1 AND max((SELECT h.disposition FROM delivery_state h WHERE h.seq = q.seq)) = 1
-           FROM (SELECT q.seq FROM order_queue q WHERE q.key_id = l.key_id ORDER BY q.place LIMIT 2) AS q)
-FROM json_each(?1) j CROSS JOIN redrive_item i ON i.redrive = ?2 AND i.dead_letter = j.value
-LEFT JOIN delivery_state s
-  ON s.seq = i.seq AND (SELECT x.state = 'open' AND x.seq = i.seq FROM dead_letter x WHERE x.dead_letter = i.dead_letter)
-LEFT JOIN order_member m ON m.seq = s.seq AND m.key_id & 1 = 1
-LEFT JOIN order_member l ON l.seq = s.seq AND l.key_id & 1 = 0
-WHERE i.state = 'to_go'
-
--- name: replay_copy_sequences (postgres)
+-- name: replay_copy_sequences
 -- The name of the sequence of each delivery or event, or null. $1 concatenated IDs
 SELECT coalesce(
   (SELECT m.name FROM {schema}.order_member m WHERE m.key_id & 1 = 1
      AND m.seq = (SELECT n.seq FROM {schema}.identity n WHERE n.delivery_id = substr($1::bytea, part.at, 16))),
   (SELECT max((SELECT m.name FROM {schema}.order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)) FROM {schema}.delivery d
    WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16))))
-FROM generate_series(1, length($1::bytea), 16) AS part (at) ORDER BY part.at
-
--- name: replay_copy_sequences (sqlite)
-WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
-SELECT coalesce(
-  (SELECT m.name FROM order_member m WHERE m.key_id & 1 = 1
-     AND m.seq = (SELECT n.seq FROM identity n WHERE n.delivery_id = substr(?1, part.at, 16))),
-  (SELECT max((SELECT m.name FROM order_member m WHERE m.seq = d.seq AND m.key_id & 1 = 1)) FROM delivery d
-   WHERE d.event_seq = (SELECT e.event_seq FROM event e WHERE e.event_id = substr(?1, part.at, 16))))
-FROM part ORDER BY part.at
+FROM {id_offsets} ORDER BY part.at
 
 -- name: replay_awaited_keys
 -- The locks and sequences in whose queues a released item awaits its first attempt. $1 redrive
@@ -281,18 +250,14 @@ WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND d.s
   AND s.hold <> 2
 GROUP BY 1, 2, 3, 4, 9, 10, 11, 12
 
--- name: letters_lock (postgres)
+-- name: letters_lock
 -- Lock the deliveries of these dead letters in seq order. Read them in a separate statement, because this one's
 -- snapshot predates the lock wait.
 -- $1 dead letters
-SELECT s.seq FROM {schema}.dead_letter x JOIN {schema}.delivery_state s ON s.seq = x.seq
-WHERE x.dead_letter = ANY ($1::text::bigint[])
+SELECT s.seq FROM {schema}.dead_letter x CROSS JOIN {schema}.delivery_state s
+WHERE s.seq = x.seq AND x.dead_letter = ANY ($1::text::bigint[])
 ORDER BY x.seq
 FOR UPDATE OF s
-
--- name: letters_lock (sqlite)
--- No-op: the transaction already holds SQLite's write lock. ?1 unused
-SELECT 1 WHERE ?1 IS NULL
 
 -- name: replay_standing
 -- The state of these dead letters and their deliveries in seq order, as redrives.LetterStanding. Callers must also
@@ -422,25 +387,17 @@ ORDER BY i.dead_letter
 -- The dead letter number of a delivery's item in a plan. $1 redrive $2 seq
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND seq = $2::bigint
 
--- name: replay_others (postgres)
--- The given deliveries that are pending in another replay that can still run (see ReplayView.may_resume). The lateral
+-- name: replay_others
+-- The given deliveries that are pending in another replay that can still run. The lateral
 -- lookup stops PostgreSQL from scanning a whole replay when its statistics predate the new items.
 -- $1 seqs $2 now $3 redrive to exclude
 SELECT i.seq, r.redrive, r.state
-FROM unnest($1::text::bigint[]) AS s (seq)
-CROSS JOIN LATERAL (SELECT o.seq, o.redrive FROM {schema}.redrive_item o
-                    WHERE o.seq = s.seq AND o.state = 'to_go' OFFSET 0) i
-JOIN {schema}.redrive r ON r.redrive = i.redrive
-WHERE r.redrive <> $3::bigint
-  AND r.state IN ('planned', 'releasing', 'halted')
-  AND (r.expires_at > $2::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
-
--- name: replay_others (sqlite)
-SELECT i.seq, r.redrive, r.state
-FROM json_each(?1) j CROSS JOIN redrive_item i ON i.seq = j.value CROSS JOIN redrive r ON r.redrive = i.redrive
-WHERE i.state = 'to_go' AND r.redrive <> ?3
-  AND r.state IN ('planned', 'releasing', 'halted')
-  AND (r.expires_at > ?2 OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
+FROM unnest($1::text::bigint[]) AS s (value)
+CROSS JOIN LATERAL (SELECT i.seq, i.redrive FROM {schema}.redrive_item i
+                    WHERE i.seq = s.value AND i.state = 'to_go' OFFSET 0) i
+CROSS JOIN {schema}.redrive r
+WHERE r.redrive = i.redrive AND r.redrive <> $3::bigint
+  AND {replay_can_run}
 
 -- name: replay_returns
 -- Count each delivery's replays that made at least one attempt. $1 seqs
@@ -462,32 +419,24 @@ SELECT t.seq, t.amount FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, amount)
 VALUES ($1::bigint, $2::bigint, 'repeats', 0, 0, $3::text, $4::bigint)
 
--- name: replay_open_letters (postgres)
+-- name: replay_open_letters
 -- The seq, destination, time and number of these deliveries' open dead letters. $1 seqs
-SELECT j.seq, x.destination, x.died_at, x.dead_letter FROM unnest($1::text::bigint[]) AS j (seq)
+SELECT j.value, x.destination, x.died_at, x.dead_letter FROM unnest($1::text::bigint[]) AS j (value)
 CROSS JOIN LATERAL (
   SELECT x.destination, x.died_at, x.dead_letter FROM {schema}.dead_letter x
-  WHERE x.seq = j.seq AND x.state || '' = 'open' LIMIT 1) AS x
+  WHERE x.seq = j.value AND x.state || '' = 'open' OFFSET 0) AS x
 
--- name: replay_open_letters (sqlite)
-SELECT x.seq, x.destination, x.died_at, x.dead_letter FROM json_each(?1) j CROSS JOIN dead_letter x ON x.seq = j.value
-WHERE +x.state = 'open'
-
--- name: replay_policies (postgres)
+-- name: replay_policies
 -- The seq, handler and policy version of each delivery. $1 seqs
-SELECT j.seq, d.handler, d.policy_version FROM unnest($1::text::bigint[]) AS j (seq)
-CROSS JOIN LATERAL (SELECT d.handler, d.policy_version FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
-
--- name: replay_policies (sqlite)
-SELECT d.seq, d.handler, d.policy_version FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
+SELECT j.value, d.handler, d.policy_version FROM unnest($1::text::bigint[]) AS j (value)
+CROSS JOIN LATERAL (SELECT d.handler, d.policy_version FROM {schema}.delivery d WHERE d.seq = j.value OFFSET 0) AS d
 
 -- name: replay_has
 -- The replay in which a delivery is pending: its ID, its state and the reason for that state. $1 seq $2 now
 SELECT r.redrive_id, r.state, r.said_why
 FROM {schema}.redrive_item i JOIN {schema}.redrive r ON r.redrive = i.redrive
 WHERE i.seq = $1::bigint AND i.state = 'to_go'
-  AND r.state IN ('planned', 'releasing', 'halted')
-  AND (r.expires_at > $2::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
+  AND {replay_can_run}
 ORDER BY r.redrive DESC LIMIT 1
 
 -- name: replay_versions (postgres)

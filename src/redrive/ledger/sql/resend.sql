@@ -1,15 +1,10 @@
 -- Resends: replays whose items create new deliveries of stored events.
 
--- name: resend_items_insert (postgres)
+-- name: resend_items_insert
 -- $1 redrive $2 JSON array of [position, event, destination, original]
 INSERT INTO {schema}.redrive_item (redrive, dead_letter, seq, ambiguous, event, destination, original)
-SELECT $1::bigint, (e ->> 0)::bigint, 0, 0, e ->> 1, e ->> 2, e ->> 3 FROM json_array_elements($2::text::json) e
-
--- name: resend_items_insert (sqlite)
-INSERT INTO redrive_item (redrive, dead_letter, seq, ambiguous, event, destination, original)
-SELECT ?1, json_extract(value, '$[0]'), 0, 0, json_extract(value, '$[1]'), json_extract(value, '$[2]'),
-       json_extract(value, '$[3]')
-FROM json_each(?2)
+SELECT $1::bigint, (e.value ->> 0)::bigint, 0, 0, e.value ->> 1, e.value ->> 2, e.value ->> 3
+FROM json_array_elements($2::text::json) AS e (value)
 
 -- name: resend_items
 -- A page of items. $1 redrive $2 after this position $3 limit
@@ -34,12 +29,11 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint AND i.state = 'to_go
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: resend_planned
--- The unfinished items of resends that can still run (see replay_others). $1 now $2 redrive to exclude
+-- The unfinished items of resends that can still run. $1 redrive to exclude $2 now
 SELECT i.event, i.destination
 FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
-WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'under_way') AND r.redrive <> $2::bigint
-  AND r.state IN ('planned', 'releasing', 'halted')
-  AND (r.expires_at > $1::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
+WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'under_way') AND r.redrive <> $1::bigint
+  AND {replay_can_run}
 
 -- name: resend_dead_events
 -- The event_id of each of a destination's open dead letters. $1 destination

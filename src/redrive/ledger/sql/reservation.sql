@@ -1,6 +1,6 @@
 -- Reservations of dead letters in their sequences. lifecycle/reservations.py describes the rule.
 
--- name: reservations_lock (postgres)
+-- name: reservations_lock
 -- Lock, in seq order, the deliveries of the open dead letters that have a sequence. $1 dead letters
 SELECT s.seq FROM (
   SELECT x.seq FROM {schema}.dead_letter x
@@ -9,11 +9,7 @@ SELECT s.seq FROM (
   ORDER BY x.seq + 0 OFFSET 0) x
 CROSS JOIN LATERAL (SELECT s.seq FROM {schema}.delivery_state s WHERE s.seq = x.seq AND s.disposition + 0 = 4 FOR UPDATE) s
 
--- name: reservations_lock (sqlite)
-SELECT x.seq FROM json_each(?1) j CROSS JOIN dead_letter x ON x.dead_letter = j.value
-WHERE +x.state = 'open' AND (SELECT true FROM order_member m WHERE m.seq = x.seq AND m.key_id & 1 = 1)
-
--- name: reservations_add (postgres)
+-- name: reservations_add
 -- A dead letter may have been discarded during the wait for its lock. $1 seqs
 INSERT INTO {schema}.order_queue (seq, key_id, place)
 SELECT m.seq, m.key_id, m.place FROM {schema}.order_member m
@@ -21,12 +17,7 @@ WHERE m.seq = ANY ($1::text::bigint[]) AND m.key_id & 1 = 1
   AND (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open') > 0
 ON CONFLICT DO NOTHING RETURNING seq, key_id
 
--- name: reservations_add (sqlite)
-INSERT INTO order_queue (seq, key_id, place)
-SELECT seq, key_id, place FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
-ON CONFLICT DO NOTHING RETURNING seq, key_id
-
--- name: reservations_delete (postgres)
+-- name: reservations_delete
 -- $1 seqs of locked, dead deliveries
 DELETE FROM {schema}.order_queue AS q
 WHERE q.seq = ANY ($1::text::bigint[])
@@ -35,16 +26,6 @@ WHERE q.seq = ANY ($1::text::bigint[])
        WHERE i.seq = q.seq AND i.state || '' = 'to_go'
          AND i.dead_letter <= (SELECT r.reserved_to FROM {schema}.redrive r WHERE r.redrive = i.redrive)
          AND (SELECT x.state FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') = 0
-RETURNING key_id
-
--- name: reservations_delete (sqlite)
-DELETE FROM order_queue AS q
-WHERE q.seq IN (SELECT value FROM json_each(?1) j)
-  AND (SELECT max(m.blocks_when_dead) FROM order_member m WHERE m.seq = q.seq) = 0
-  AND (SELECT count(*) FROM redrive_item i
-       WHERE i.seq = q.seq AND i.state || '' = 'to_go'
-         AND i.dead_letter <= (SELECT r.reserved_to FROM redrive r WHERE r.redrive = i.redrive)
-         AND (SELECT x.state FROM dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') = 0
 RETURNING key_id
 
 -- name: reservations_extent
@@ -75,7 +56,7 @@ ORDER BY i.dead_letter LIMIT $3::bigint
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter <= $2::bigint
 ORDER BY dead_letter DESC LIMIT $3::bigint
 
--- name: reservations_owners (postgres)
+-- name: reservations_owners
 -- The ID of the replay that reserves each delivery, or null. A running replay comes first. $1 seqs
 SELECT j.value, (
   SELECT r.redrive_id FROM {schema}.redrive_item i CROSS JOIN {schema}.redrive r
@@ -85,29 +66,14 @@ SELECT j.value, (
   ORDER BY r.state <> 'releasing' LIMIT 1)
 FROM unnest($1::text::bigint[]) AS j (value) WHERE EXISTS (SELECT 1 FROM {schema}.redrive WHERE reserved_to > 0)
 
--- name: reservations_owners (sqlite)
-SELECT j.value, (
-  SELECT r.redrive_id FROM redrive_item i CROSS JOIN redrive r
-  WHERE i.seq = j.value AND i.state || '' IN ('to_go', 'under_way') AND r.redrive = i.redrive + 0
-    AND i.dead_letter + 0 <= r.reserved_to
-    AND (SELECT x.state FROM dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open'
-  ORDER BY r.state <> 'releasing' LIMIT 1)
-FROM json_each(?1) j WHERE EXISTS (SELECT 1 FROM redrive WHERE reserved_to > 0)
-
--- name: reservations_waiting (postgres)
+-- name: reservations_waiting
 -- Count the deliveries that wait in each sequence, without its dead letters. $1 key IDs $2 cap per key
 SELECT j.value, (SELECT count(*) FROM (
   SELECT 1 FROM (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = j.value ORDER BY q.place DESC LIMIT $2::bigint) AS q
   WHERE (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = q.seq) = 0) AS waiting)
 FROM unnest($1::text::bigint[]) AS j (value)
 
--- name: reservations_waiting (sqlite)
-SELECT j.value, (SELECT count(*) FROM (
-  SELECT 1 FROM (SELECT q.seq FROM order_queue q WHERE q.key_id = j.value ORDER BY q.place DESC LIMIT ?2) AS q
-  WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = q.seq) = 0) AS waiting)
-FROM json_each(?1) j
-
--- name: sequence_overtaken (postgres)
+-- name: sequence_overtaken
 -- Count the deliveries that precede the latest success of their sequence. $1 seqs $2 members to read per sequence
 WITH chosen AS MATERIALIZED (
   SELECT key_id, place FROM {schema}.order_member WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 1
@@ -116,16 +82,5 @@ WITH chosen AS MATERIALIZED (
     SELECT max(n.place) FROM (
       SELECT m.seq, m.place FROM {schema}.order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT $2::bigint) n
     WHERE (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = n.seq AND s.last_category <> 'expired') IN (2, 3)) AS place
-  FROM (SELECT DISTINCT key_id FROM chosen) k)
-SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place
-
--- name: sequence_overtaken (sqlite)
-WITH chosen AS MATERIALIZED (
-  SELECT key_id, place FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
-), latest AS MATERIALIZED (
-  SELECT k.key_id, (
-    SELECT max(n.place) FROM (
-      SELECT m.seq, m.place FROM order_member m WHERE m.key_id = k.key_id ORDER BY m.seq DESC LIMIT ?2) n
-    WHERE (SELECT s.disposition FROM delivery_state s WHERE s.seq = n.seq AND s.last_category <> 'expired') IN (2, 3)) AS place
   FROM (SELECT DISTINCT key_id FROM chosen) k)
 SELECT count(*) FROM chosen JOIN latest USING (key_id) WHERE chosen.place < latest.place

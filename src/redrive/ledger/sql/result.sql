@@ -54,16 +54,10 @@ SELECT p.done, p.total, p.message
 FROM {schema}.job_progress p JOIN {schema}.delivery_state s ON s.seq = p.seq AND s.fence = p.fence
 WHERE p.seq = $1::bigint
 
--- name: purge_result (postgres)
+-- name: purge_result
 -- $1 seqs
 DELETE FROM {schema}.job_result WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_result (sqlite)
-DELETE FROM job_result WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_progress (postgres)
+-- name: purge_progress
 -- $1 seqs
 DELETE FROM {schema}.job_progress WHERE seq = ANY ($1::text::bigint[])
-
--- name: purge_progress (sqlite)
-DELETE FROM job_progress WHERE seq IN (SELECT value FROM json_each(?1))

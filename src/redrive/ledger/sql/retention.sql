@@ -149,32 +149,21 @@ SELECT {schema}.set_local('redrive.purging', 'off')
 -- name: purge_end (sqlite)
 DELETE FROM purging
 
--- name: purge_lock (postgres)
+-- name: purge_lock
 -- Lock, in seq order, the given deliveries that are finished and have no open dead letter. Skips locked rows.
 -- disposition + 0 stops the planner from preferring a partial index to the primary key.
 -- $1 seqs
 SELECT s.seq, s.disposition, d.event_seq
-FROM {schema}.delivery_state s JOIN {schema}.delivery d ON d.seq = s.seq
-WHERE s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 > 1
+FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+WHERE d.seq = s.seq AND s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 > 1
   AND NOT EXISTS (SELECT 1 FROM {schema}.dead_letter l WHERE l.seq = s.seq AND l.state = 'open')
 ORDER BY s.seq
 FOR UPDATE OF s, d SKIP LOCKED
 
--- name: purge_lock (sqlite)
--- The given deliveries that are finished and have no open dead letter. ?1 seqs
-SELECT s.seq, s.disposition, d.event_seq
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
-WHERE s.disposition > 1 AND NOT EXISTS (SELECT 1 FROM dead_letter l WHERE l.seq = s.seq AND l.state = 'open')
-ORDER BY s.seq
-
--- name: purge_event_lock (postgres)
+-- name: purge_event_lock
 -- Lock events. Otherwise two runs that delete an event's last two deliveries would each see one remaining.
 -- $1 event_seqs
 SELECT event_seq FROM {schema}.event WHERE event_seq = ANY ($1::text::bigint[]) ORDER BY event_seq FOR UPDATE
-
--- name: purge_event_lock (sqlite)
--- No-op: the transaction already holds SQLite's write lock. ?1 event_seqs
-SELECT value FROM json_each(?1)
 
 -- name: purge_event (postgres)
 -- Delete the payloads of events that have no deliveries left. $1 event_seqs $2 now
@@ -198,61 +187,37 @@ WHERE d.seq = ANY ($1::text::bigint[]) AND i.delivery_id = d.delivery_id AND i.s
 -- Turn identity rows into tombstones. ?1 seqs ?2 now
 UPDATE identity SET purged_at = ?2 WHERE seq IN (SELECT value FROM json_each(?1)) AND purged_at IS NULL
 
--- name: purge_state (postgres)
+-- name: purge_state
 -- $1 seqs
 DELETE FROM {schema}.delivery_state WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_state (sqlite)
-DELETE FROM delivery_state WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_delivery (postgres)
+-- name: purge_delivery
 -- $1 seqs
 DELETE FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_delivery (sqlite)
-DELETE FROM delivery WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_attempt (postgres)
+-- name: purge_attempt
 -- $1 seqs
 DELETE FROM {schema}.attempt WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_attempt (sqlite)
-DELETE FROM attempt WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_transition (postgres)
+-- name: purge_transition
 -- $1 seqs
 DELETE FROM {schema}.transition WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_transition (sqlite)
-DELETE FROM transition WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_generation (postgres)
+-- name: purge_generation
 -- $1 seqs
 DELETE FROM {schema}.generation WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_generation (sqlite)
-DELETE FROM generation WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_dead_letter (postgres)
+-- name: purge_dead_letter
 -- $1 seqs
 DELETE FROM {schema}.dead_letter WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_dead_letter (sqlite)
-DELETE FROM dead_letter WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_repeat (postgres)
+-- name: purge_repeat
 -- $1 seqs
 DELETE FROM {schema}.repeat WHERE seq = ANY ($1::text::bigint[])
 
--- name: purge_repeat (sqlite)
-DELETE FROM repeat WHERE seq IN (SELECT value FROM json_each(?1))
-
--- name: purge_repeat_count (postgres)
+-- name: purge_repeat_count
 -- $1 seqs
 DELETE FROM {schema}.repeat_count WHERE seq = ANY ($1::text::bigint[])
-
--- name: purge_repeat_count (sqlite)
-DELETE FROM repeat_count WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: retention_history_start
 -- The ledger's creation time, or the enqueue time of its first delivery if that was copied from an older ledger.

@@ -74,22 +74,15 @@ WHERE schedule = $1::text AND due_at BETWEEN $2::bigint AND $3::bigint AND decis
 SELECT due_at FROM {schema}.job_occurrence WHERE schedule = $1::text AND decision = 'requested'
 ORDER BY due_at LIMIT $2::bigint
 
--- name: occurrence_decide (postgres)
+-- name: occurrence_decide
 -- Store the scheduler's decisions. An existing row changes only from 'requested' to 'run'.
 -- $1 schedule $2 now $3 JSON [[due, decision, seq], ...]
 INSERT INTO {schema}.job_occurrence AS o (schedule, due_at, decision, decided_at, seq)
-SELECT $1::text, (e.row ->> 0)::bigint, e.row ->> 1, $2::bigint, (e.row ->> 2)::bigint
-FROM json_array_elements($3::text::json) AS e (row)
+SELECT $1::text, (e.value ->> 0)::bigint, e.value ->> 1, $2::bigint, (e.value ->> 2)::bigint
+FROM json_array_elements($3::text::json) AS e (value) WHERE true
 ON CONFLICT (schedule, due_at) DO UPDATE
 SET decision = excluded.decision, decided_at = excluded.decided_at, seq = excluded.seq
 WHERE o.decision = 'requested' AND excluded.decision = 'run'
-
--- name: occurrence_decide (sqlite)
-INSERT INTO job_occurrence (schedule, due_at, decision, decided_at, seq)
-SELECT ?1, value ->> 0, value ->> 1, ?2, value ->> 2 FROM json_each(?3) WHERE true
-ON CONFLICT (schedule, due_at) DO UPDATE
-SET decision = excluded.decision, decided_at = excluded.decided_at, seq = excluded.seq
-WHERE job_occurrence.decision = 'requested' AND excluded.decision = 'run'
 
 -- name: occurrence_undecide
 -- Delete the decisions for future due times, except started and requested runs. $1 schedule $2 now
@@ -111,21 +104,14 @@ FROM {schema}.job_occurrence o
 WHERE o.schedule = $1::text AND o.due_at < $2::bigint AND ($3::text IS NULL OR o.decision = $3::text)
 ORDER BY o.due_at DESC LIMIT $4::bigint
 
--- name: occurrence_request (postgres)
+-- name: occurrence_request
 -- Request runs, skipping due times that already ran or were requested. $1 schedule $2 now $3 JSON [due, ...] $4 actor
 INSERT INTO {schema}.job_occurrence AS o (schedule, due_at, decision, decided_at, actor)
-SELECT $1::text, e.due::bigint, 'requested', $2::bigint, $4::text
-FROM json_array_elements_text($3::text::json) AS e (due)
+SELECT $1::text, e.value::bigint, 'requested', $2::bigint, $4::text
+FROM json_array_elements_text($3::text::json) AS e (value) WHERE true
 ON CONFLICT (schedule, due_at) DO UPDATE
 SET decision = excluded.decision, decided_at = excluded.decided_at, actor = excluded.actor
 WHERE o.decision NOT IN ('run', 'requested')
-
--- name: occurrence_request (sqlite)
-INSERT INTO job_occurrence (schedule, due_at, decision, decided_at, actor)
-SELECT ?1, value, 'requested', ?2, ?4 FROM json_each(?3) WHERE true
-ON CONFLICT (schedule, due_at) DO UPDATE
-SET decision = excluded.decision, decided_at = excluded.decided_at, actor = excluded.actor
-WHERE job_occurrence.decision NOT IN ('run', 'requested')
 
 -- name: occurrence_forget
 -- Delete old occurrences. $1 schedule $2 cutoff for both due_at and decided_at $3 limit

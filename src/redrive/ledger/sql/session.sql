@@ -9,11 +9,8 @@ SELECT id FROM {schema}.ledger
 -- name: ledger_id_set
 UPDATE {schema}.ledger SET id = $1::text
 
--- name: clock_read (postgres)
+-- name: clock_read
 SELECT {schema}.clock_us()
-
--- name: clock_read (sqlite)
-SELECT now FROM ledger_time
 
 -- name: clock_set (sqlite)
 UPDATE ledger_time SET now = ?1

@@ -1,53 +1,32 @@
 -- The counts that `redrive status` shows.
 
--- name: status_ledger (postgres)
+-- name: status_ledger
 -- Ledger metadata, ledger time, a capped count of deliveries, and the number of deleted ones. $1 cap
 SELECT l.environment, l.created_at, {schema}.clock_us(), (SELECT max(version) FROM {schema}.schema_migration),
        (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state LIMIT $1::bigint) AS stored), (SELECT purged FROM {schema}.retention)
 FROM {schema}.ledger l
 
--- name: status_ledger (sqlite)
-SELECT l.environment, l.created_at, c.now, (SELECT max(version) FROM schema_migration),
-       (SELECT count(*) FROM (SELECT 1 FROM delivery_state LIMIT ?1)), (SELECT purged FROM retention)
-FROM ledger l CROSS JOIN ledger_time c
-
--- name: count_live (postgres)
+-- name: count_live
 -- Waiting and leased deliveries, up to a cap. $1 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state WHERE disposition <= 1
-  ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint
+  SELECT 1 FROM {schema}.delivery_state s /* INDEXED BY delivery_state_deadline */ WHERE disposition <= 1
+  ORDER BY {ends_at} LIMIT $1::bigint
 ) AS counted
 
--- name: count_live (sqlite)
-SELECT count(*) FROM (
-  SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
-)
-
--- name: routes_unfinished (postgres)
+-- name: routes_unfinished
 -- The routes of a handler's waiting and leased deliveries, with one lookup per route. $1 handler
 WITH s AS MATERIALIZED (
-  SELECT route, min(seq) AS seq FROM {schema}.delivery_state WHERE disposition <= 1 GROUP BY route
+  SELECT route, min(seq) AS seq FROM {schema}.delivery_state /* INDEXED BY delivery_state_deadline */
+  WHERE disposition <= 1 GROUP BY route
 )
 SELECT s.route FROM s WHERE (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = s.seq) = $1::text
 
--- name: routes_unfinished (sqlite)
-WITH s AS MATERIALIZED (
-  SELECT route, min(seq) AS seq FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1
-  GROUP BY route
-)
-SELECT s.route FROM s CROSS JOIN delivery d ON d.seq = s.seq WHERE d.handler = ?1
-
--- name: count_ready (postgres)
+-- name: count_ready
 -- Waiting deliveries that are not held, up to a cap. $1 cap
 SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0
+  SELECT 1 FROM {schema}.delivery_state /* INDEXED BY delivery_state_ready */ WHERE disposition = 0 AND hold = 0
   ORDER BY route, priority, available_at, seq LIMIT $1::bigint
 ) AS counted
-
--- name: count_ready (sqlite)
-SELECT count(*) FROM (
-  SELECT 1 FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0 LIMIT ?1
-)
 
 -- name: count_newest
 -- Count the newest deliveries by state and hold. $1 deliveries to scan
@@ -68,18 +47,11 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_o
        (SELECT count(*) FROM (SELECT 1 FROM dead_letter LIMIT ?1)),
        (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_redriven WHERE state = 'redriven' LIMIT ?1))
 
--- name: leases (postgres)
--- Lease count, oldest start time and expired lease count. Leases last at most an hour, so the index scan stops there.
--- $1 now
+-- name: leases
+-- Lease count, oldest start time and expired lease count. $1 now
 SELECT count(*), min(started_at), coalesce(sum((leased_until <= $1::bigint)::integer), 0)
-FROM {schema}.delivery_state
-WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $1::bigint + 3600000000
-  AND disposition = 1
-
--- name: leases (sqlite)
--- Lease count, oldest start time and expired lease count. ?1 now
-SELECT count(*), min(started_at), coalesce(sum(leased_until <= ?1), 0)
-FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1
+FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
+WHERE {is_leased}
 
 -- name: destinations_disabled
 -- Disabled destinations and the reasons, without removed ones (see DestinationRow.removed). $1 limit
@@ -89,21 +61,14 @@ WHERE enabled = 0 AND replace(name, '~', '') = name
 ORDER BY name COLLATE "C", tenant COLLATE "C"
 LIMIT $1::bigint
 
--- name: rejections (postgres)
+-- name: rejections
 SELECT code, sum(count)::bigint FROM {schema}.rejection GROUP BY code ORDER BY code COLLATE "C"
 
--- name: rejections (sqlite)
-SELECT code, count FROM rejection ORDER BY code
-
--- name: repeats_total (postgres)
+-- name: repeats_total
 -- Total duplicate and conflicting enqueues of the newest deliveries that have any. $1 delivery limit
 SELECT coalesce(sum(duplicates), 0)::bigint, coalesce(sum(conflicts), 0)::bigint, count(*)
 FROM (SELECT sum(duplicates) AS duplicates, sum(conflicts) AS conflicts FROM {schema}.repeat_count
       GROUP BY seq ORDER BY seq DESC LIMIT $1::bigint) AS newest
-
--- name: repeats_total (sqlite)
-SELECT coalesce(sum(duplicates), 0), coalesce(sum(conflicts), 0), count(*)
-FROM (SELECT duplicates, conflicts FROM repeat_count ORDER BY seq DESC LIMIT ?1)
 
 -- name: receiver_duplicates_total
 SELECT coalesce(sum(count), 0)::bigint FROM {schema}.receiver_duplicate

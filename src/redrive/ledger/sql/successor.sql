@@ -40,13 +40,9 @@ WHERE t.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (va
 SELECT f.parent, f.seq FROM {schema}.foreign_letter f
 WHERE f.parent = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
 
--- name: successor_seqs (postgres)
+-- name: successor_seqs
 -- The seq and ID of each known delivery, in the given order. $1 concatenated delivery IDs
-SELECT i.seq, i.delivery_id FROM generate_series(1, length($1::bytea), 16) AS part (at)
+SELECT i.seq, i.delivery_id FROM {id_offsets}
 CROSS JOIN LATERAL (
-  SELECT seq, delivery_id FROM {schema}.identity WHERE delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
+  SELECT i.seq, i.delivery_id FROM {schema}.identity i WHERE i.delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
 ORDER BY part.at
-
--- name: successor_seqs (sqlite)
-WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
-SELECT i.seq, i.delivery_id FROM part CROSS JOIN identity i ON i.delivery_id = substr(?1, part.at, 16) ORDER BY part.at

@@ -26,13 +26,10 @@ SELECT progress FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL ORDER BY d
 -- name: tenant_erasure_next
 SELECT tenant, due_at FROM {schema}.tenant_erasure WHERE due_at IS NOT NULL ORDER BY due_at LIMIT 1
 
--- name: tenants_erased (postgres)
+-- name: tenants_erased
 -- $1 JSON array of tenants
 SELECT tenant, finished_at FROM {schema}.tenant_erasure
 WHERE tenant = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
-
--- name: tenants_erased (sqlite)
-SELECT tenant, finished_at FROM tenant_erasure WHERE tenant IN (SELECT value FROM json_each(?1))
 
 -- name: erase_counts
 SELECT 'deliveries', count(*) FROM {schema}.delivery WHERE tenant = $1::text
@@ -99,13 +96,10 @@ SELECT destination_id, name, credential FROM {schema}.destination
 WHERE (tenant, name) > ($1::text, $2::text) AND tenant <= $1::text
 ORDER BY tenant, name LIMIT 1
 
--- name: erase_destination_names (postgres)
+-- name: erase_destination_names
 -- The concatenation keeps both databases from reading all of the tenant's destinations. $2 JSON array of IDs
 SELECT name FROM {schema}.destination
 WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($2::text::json))) AND tenant || '' = $1::text
-
--- name: erase_destination_names (sqlite)
-SELECT name FROM destination WHERE destination_id IN (SELECT value FROM json_each(?2)) AND tenant || '' = ?1
 
 -- name: erase_deliveries_next
 -- The row comparison keeps PostgreSQL from walking the primary key. $2 after this seq $3 limit
@@ -115,12 +109,9 @@ FROM {schema}.delivery d
 WHERE (d.tenant, d.seq) > ($1::text, $2::bigint) AND d.tenant <= $1::text
 ORDER BY d.tenant, d.seq LIMIT $3::bigint
 
--- name: erase_stacks_find (postgres)
+-- name: erase_stacks_find
 -- $1 seqs
 SELECT DISTINCT stack FROM {schema}.attempt WHERE seq = ANY ($1::text::bigint[]) AND stack + 0 IS NOT NULL
-
--- name: erase_stacks_find (sqlite)
-SELECT DISTINCT a.stack FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value WHERE a.stack + 0 IS NOT NULL
 
 -- name: erase_stack_if_unused
 -- $1 digest

@@ -65,7 +65,7 @@ WHERE d.seq > $1::bigint AND d.seq <= $2::bigint AND i.seq = d.seq
 -- The identity rows in a range of seqs. ?1 after ?2 to
 SELECT seq, delivery_id, payload_hash, purged_at FROM identity WHERE seq > ?1 AND seq <= ?2
 
--- name: verify_delivery (postgres)
+-- name: verify_delivery
 -- Delivery rows without the payload, as history.Facts. $1 after $2 to
 SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.event_seq, coalesce(length(d.payload), length(e.payload), 0),
        d.content_type, d.envelope_version, d.policy_version, d.max_attempts, d.deadline_at, d.first_queued_at,
@@ -74,13 +74,6 @@ FROM {schema}.delivery d
 LEFT JOIN LATERAL (SELECT e.payload_hash, e.content_type, e.payload FROM {schema}.event e
                    WHERE e.event_seq = d.event_seq OFFSET 0) AS e ON true
 WHERE d.seq > $1::bigint AND d.seq <= $2::bigint
-
--- name: verify_delivery (sqlite)
-SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.event_seq, coalesce(length(d.payload), length(e.payload), 0),
-       d.content_type, d.envelope_version, d.policy_version, d.max_attempts, d.deadline_at, d.first_queued_at,
-       d.first_due_at, d.first_hold, e.payload_hash, e.content_type
-FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
-WHERE d.seq > ?1 AND d.seq <= ?2
 
 -- name: verify_state
 -- Columns in history.State order. $1 after $2 to
@@ -124,28 +117,20 @@ ORDER BY seq, repeat
 -- name: verify_repeat (sqlite)
 SELECT seq, number, at, decided FROM repeat WHERE seq > ?1 AND seq <= ?2 ORDER BY seq, number
 
--- name: verify_repeat_count (postgres)
+-- name: verify_repeat_count
 -- $1 after $2 to
 SELECT seq, sum(duplicates)::bigint, sum(conflicts)::bigint FROM {schema}.repeat_count
 WHERE seq > $1::bigint AND seq <= $2::bigint
 GROUP BY seq
 ORDER BY seq
 
--- name: verify_repeat_count (sqlite)
-SELECT seq, duplicates, conflicts FROM repeat_count WHERE seq > ?1 AND seq <= ?2
-
--- name: verify_payload (postgres)
+-- name: verify_payload
 -- Each delivery's own payload, or its event's payload if the content types differ. $1 from $2 to
 SELECT d.seq, d.content_type, coalesce(d.payload, e.payload)
 FROM {schema}.delivery d
 LEFT JOIN LATERAL (SELECT e.payload, e.content_type FROM {schema}.event e
                    WHERE e.event_seq = d.event_seq OFFSET 0) AS e ON true
 WHERE d.seq >= $1::bigint AND d.seq <= $2::bigint AND (d.payload IS NOT NULL OR d.content_type <> e.content_type)
-
--- name: verify_payload (sqlite)
-SELECT d.seq, d.content_type, coalesce(d.payload, e.payload)
-FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
-WHERE d.seq >= ?1 AND d.seq <= ?2 AND (d.payload IS NOT NULL OR d.content_type <> e.content_type)
 
 -- name: verify_orphans (postgres)
 -- Identity rows in ID order, each with the ID of the delivery row that has the same seq. $1 after $2 limit

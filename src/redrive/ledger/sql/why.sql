@@ -8,19 +8,13 @@ SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
          OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = $1::text)
          OR EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = 3 AND name = $1::text)
 
--- name: why_handlers (postgres)
+-- name: why_handlers
 -- Handler names from the newest workers, gate rows and the newest deliveries. $1 workers to scan $2 deliveries to scan
 SELECT r.value ->> 0
 FROM (SELECT routes FROM {schema}.worker ORDER BY worker DESC LIMIT $1::bigint) w
-CROSS JOIN LATERAL jsonb_array_elements(w.routes::jsonb) r
+CROSS JOIN jsonb_array_elements(w.routes::jsonb) AS r (value)
 UNION ALL SELECT name FROM {schema}.gate WHERE kind = 1
 UNION ALL SELECT handler FROM {schema}.delivery WHERE seq > (SELECT max(seq) FROM {schema}.delivery) - $2::bigint
-
--- name: why_handlers (sqlite)
-SELECT json_extract(r.value, '$[0]')
-FROM (SELECT routes FROM worker ORDER BY worker DESC LIMIT ?1) w CROSS JOIN json_each(w.routes) r
-UNION ALL SELECT name FROM gate WHERE kind = 1
-UNION ALL SELECT handler FROM delivery WHERE seq > (SELECT max(seq) FROM delivery) - ?2
 
 -- name: why_destination
 -- A destination's enabled state, and whether another tenant uses the same name. $1 destination ID
@@ -29,45 +23,30 @@ SELECT tenant, name, enabled, disabled_at, disabled_why, probe_at,
 FROM {schema}.destination d
 WHERE destination_id = $1::text
 
--- name: why_destinations (postgres)
+-- name: why_destinations
 -- These destinations' IDs, tenants and names, whether another tenant uses the same name, and their credential scopes.
 -- $1 JSON array of destination IDs
 SELECT destination_id, tenant, name,
        EXISTS (SELECT 1 FROM {schema}.destination o WHERE o.name = d.name AND o.tenant <> d.tenant), credential
 FROM {schema}.destination d WHERE destination_id = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)))
 
--- name: why_destinations (sqlite)
-SELECT destination_id, tenant, name,
-       EXISTS (SELECT 1 FROM destination o WHERE o.name = d.name AND o.tenant <> d.tenant), credential
-FROM destination d WHERE destination_id IN (SELECT value FROM json_each(?1))
-
 -- name: why_state
 -- A delivery's fair-queueing keys and stage. $1 seq
 SELECT route, flow, share, stage FROM {schema}.delivery_state WHERE seq = $1::bigint
 
--- name: why_pause (postgres)
+-- name: why_pause
 -- A scope's active pause. $1 kind $2 name
 SELECT p.paused_at, p.until_at, p.actor, p.reason, p.stops_age
-FROM {schema}.gate g JOIN {schema}.pause p ON p.pause = g.pause WHERE g.kind = $1::smallint AND g.name = $2::text
+FROM {schema}.gate g CROSS JOIN {schema}.pause p WHERE p.pause = g.pause AND g.kind = $1::smallint AND g.name = $2::text
 
--- name: why_pause (sqlite)
-SELECT p.paused_at, p.until_at, p.actor, p.reason, p.stops_age
-FROM gate g CROSS JOIN pause p ON p.pause = g.pause WHERE g.kind = ?1 AND g.name = ?2
-
--- name: why_places (postgres)
+-- name: why_places
 -- Start time of the oldest attempt that holds a concurrency permit in a scope. $1 kind $2 name $3 now
 SELECT min(s.started_at)
-FROM {schema}.gate g JOIN {schema}.permit p ON p.gate = g.gate
+FROM {schema}.gate g CROSS JOIN {schema}.permit p
 CROSS JOIN LATERAL (SELECT s.started_at FROM {schema}.delivery_state s
                     WHERE s.seq = p.seq AND s.fence = p.fence AND s.disposition + 0 = 1 AND s.leased_until > $3::bigint
                     OFFSET 0) s
-WHERE g.kind = $1::smallint AND g.name = $2::text AND p.given_away = 0
-
--- name: why_places (sqlite)
-SELECT min(s.started_at)
-FROM gate g CROSS JOIN permit p ON p.gate = g.gate
-CROSS JOIN delivery_state s ON s.seq = p.seq AND s.fence = p.fence
-WHERE g.kind = ?1 AND g.name = ?2 AND p.given_away = 0 AND +s.disposition = 1 AND s.leased_until > ?3
+WHERE p.gate = g.gate AND g.kind = $1::smallint AND g.name = $2::text AND p.given_away = 0
 
 -- name: why_line (postgres)
 -- A flow's due deliveries, ready or parked: capped count, and the due time and seq of the oldest.
@@ -162,27 +141,17 @@ SELECT seq FROM (
   ) LIMIT ?7
 ) WHERE hold < ?6 AND (ambiguous = 1 OR last_category = 'http_5xx') ORDER BY ambiguous DESC LIMIT ?8
 
--- name: routes_aside (postgres)
+-- name: routes_aside
 -- All routes with waiting deliveries outside the ready queue, by loose index scan. $1 cap
 WITH RECURSIVE r (route) AS (
-  (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) ORDER BY route LIMIT 1)
+  SELECT (SELECT route FROM {schema}.delivery_state /* INDEXED BY delivery_state_aside */
+          WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) ORDER BY route LIMIT 1)
   UNION ALL
-  SELECT (SELECT s.route FROM {schema}.delivery_state s
+  SELECT (SELECT s.route FROM {schema}.delivery_state s /* INDEXED BY delivery_state_aside */
           WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route > r.route ORDER BY s.route LIMIT 1)
   FROM r WHERE r.route IS NOT NULL
 )
 SELECT route FROM r WHERE route IS NOT NULL LIMIT $1::bigint
-
--- name: routes_aside (sqlite)
-WITH RECURSIVE r (route) AS (
-  SELECT min(route) FROM delivery_state INDEXED BY delivery_state_aside WHERE disposition = 0 AND (stage <> 0 OR hold <> 0)
-  UNION ALL
-  SELECT (SELECT min(s.route) FROM delivery_state s INDEXED BY delivery_state_aside
-          WHERE s.disposition = 0 AND (s.stage <> 0 OR s.hold <> 0) AND s.route > r.route)
-  FROM r WHERE r.route IS NOT NULL
-  LIMIT ?1
-)
-SELECT route FROM r WHERE route IS NOT NULL
 
 -- name: why_ahead (postgres)
 -- Count the due deliveries ahead of a delivery in its flow.
@@ -212,72 +181,40 @@ SELECT count(*) FROM (
   LIMIT ?9
 )
 
--- name: why_live (postgres)
+-- name: why_live
 -- Unfinished deliveries by condition: 0 running, 1 lease expired, 2 held for a disabled destination, 3 held by an
 -- operator, 4 awaiting an isolated attempt, 5 due, 6 scheduled, 7 blocked by a lock or sequence.
 -- Returns each group's count and the start or due time
 -- and seq of its earliest delivery.
--- $1 handler $2 destination $3 tenant (null: any) $4 now $5 cap
+-- $1 handler $2 now $3 tenant $4 destination $5 cap. A null name matches everything.
 WITH s AS MATERIALIZED (
   SELECT s.seq, s.disposition, s.hold, s.stage, s.available_at, s.started_at, s.leased_until
-  FROM {schema}.delivery_state s WHERE disposition <= 1
-  ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $5::bigint
+  FROM {schema}.delivery_state s /* INDEXED BY delivery_state_deadline */ WHERE disposition <= 1
+  ORDER BY {ends_at} LIMIT $5::bigint
 )
-SELECT what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2] FROM (
-  SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $4::bigint THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
-              WHEN s.available_at > $4::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
+SELECT what, count(*), {earliest} FROM (
+  SELECT {wait_condition} AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d
                              WHERE d.seq = s.seq OFFSET 0) d
   WHERE ($1::text IS NULL OR d.handler = $1::text
-         OR (starts_with($1::text, 'django.') AND $1::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
-    AND ($2::text IS NULL OR d.destination = $2::text) AND ($3::text IS NULL OR d.tenant = $3::text)
+         OR (substr($1::text, 1, 7) = 'django.' AND $1::text = (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)))
+    AND ($4::text IS NULL OR d.destination = $4::text) AND ($3::text IS NULL OR d.tenant = $3::text)
 ) AS live GROUP BY what
 
--- name: why_live (sqlite)
-WITH s AS MATERIALIZED (
-  SELECT * FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?5
-)
-SELECT what, count(*), min(at), seq FROM (
-  SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?4 THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
-              WHEN s.available_at > ?4 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
-         coalesce(s.started_at, s.available_at) AS at, s.seq
-  FROM s CROSS JOIN delivery d ON d.seq = s.seq
-  WHERE (?1 IS NULL OR d.handler = ?1
-         OR (?1 GLOB 'django.*' AND ?1 = (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)))
-    AND (?2 IS NULL OR +d.destination = ?2) AND (?3 IS NULL OR +d.tenant = ?3)
-) GROUP BY what
-
--- name: why_newest_destination (postgres)
+-- name: why_newest_destination
 -- Like why_live, for a destination's newest deliveries. $1 destination $2 now $3 deliveries to scan
 WITH d AS MATERIALIZED (
-  SELECT seq FROM {schema}.delivery
+  SELECT seq FROM {schema}.delivery /* INDEXED BY delivery_by_destination */
   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, 9223372036854775807)
   ORDER BY destination DESC, seq DESC LIMIT $3::bigint
 )
-SELECT what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2] FROM (
-  SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $2::bigint THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
-              WHEN s.available_at > $2::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
+SELECT what, count(*), {earliest} FROM (
+  SELECT {wait_condition} AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
-  FROM d CROSS JOIN LATERAL (SELECT s.* FROM {schema}.delivery_state s WHERE s.seq = d.seq OFFSET 0) s
+  FROM d CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s /* NOT INDEXED */ WHERE s.seq = d.seq OFFSET 0) s
   WHERE s.disposition <= 1
 ) AS newest GROUP BY what
-
--- name: why_newest_destination (sqlite)
-WITH d AS MATERIALIZED (
-  SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?3
-)
-SELECT what, count(*), min(at), seq FROM (
-  SELECT CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?2 THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
-              WHEN s.available_at > ?2 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
-         coalesce(s.started_at, s.available_at) AS at, s.seq
-  FROM d CROSS JOIN delivery_state s ON s.seq = d.seq
-  WHERE +s.disposition <= 1
-) GROUP BY what
 
 -- name: why_live_tenant (postgres)
 -- Like why_live, for one tenant and grouped by destination. The last column is the number of rows scanned.
@@ -285,14 +222,14 @@ SELECT what, count(*), min(at), seq FROM (
 -- Running deliveries are read first, so a backlog cannot crowd them out. They are found in a capped scan of all
 -- tenants' rows that expire soonest: leases last at most an hour and usually a minute, but any number of deadlines can
 -- fall within that hour. Waiting deliveries come from the tenant's own index ranges.
--- $1 share $2 handler (null: any) $3 now $4 cap $5 JSON array of routes with waiting deliveries
+-- $1 share $2 now $3 handler (null: any) $4 cap $5 JSON array of routes with waiting deliveries
 WITH r (route) AS MATERIALIZED (SELECT value::bigint FROM json_array_elements_text($5::text::json)),
 s AS MATERIALIZED (
   SELECT s.* FROM (
     SELECT seq, disposition, hold, stage, available_at, started_at, leased_until
     FROM (SELECT * FROM {schema}.delivery_state
           WHERE disposition <= 1
-            AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $3::bigint + 3600000000
+            AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $2::bigint + 3600000000
           ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $4::bigint) e
     WHERE disposition = 1 AND share = $1::bigint
     UNION ALL
@@ -312,12 +249,10 @@ s AS MATERIALIZED (
 )
 SELECT destination, what, count(*), (min(ARRAY[at, seq]))[1], (min(ARRAY[at, seq]))[2], (SELECT count(*) FROM s) FROM (
   SELECT d.destination,
-         CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > $3::bigint THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN least(s.hold, 2) + 1
-              WHEN s.available_at > $3::bigint THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
+         {wait_condition} AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN LATERAL (SELECT d.handler, d.destination FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) d
-  WHERE $2::text IS NULL OR d.handler = $2::text
+  WHERE $3::text IS NULL OR d.handler = $3::text
 ) AS live GROUP BY destination, what
 
 -- name: why_live_tenant (sqlite)
@@ -333,10 +268,8 @@ WITH s AS MATERIALIZED (
 )
 SELECT destination, what, count(*), min(at), seq, (SELECT count(*) FROM s) FROM (
   SELECT d.destination,
-         CASE WHEN s.disposition = 1 THEN CASE WHEN s.leased_until > ?3 THEN 0 ELSE 1 END
-              WHEN s.hold = 3 THEN 7 WHEN s.hold <> 0 THEN min(s.hold, 2) + 1
-              WHEN s.available_at > ?3 THEN 6 WHEN s.stage = 2 THEN 4 ELSE 5 END AS what,
+         {wait_condition} AS what,
          coalesce(s.started_at, s.available_at) AS at, s.seq
   FROM s CROSS JOIN delivery d ON d.seq = s.seq
-  WHERE ?2 IS NULL OR d.handler = ?2
+  WHERE ?3 IS NULL OR d.handler = ?3
 ) GROUP BY destination, what

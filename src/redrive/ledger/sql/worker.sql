@@ -64,15 +64,11 @@ SELECT name, host, pid, version, routes, started_at, seen_at FROM {schema}.worke
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 ORDER BY worker DESC LIMIT $2::bigint
 
--- name: workers_list (postgres)
--- Workers that have not stopped, newest first, with their lease counts. Leases last at most an hour, so the index scan
--- stops there.
--- $1 seen since $2 limit
+-- name: workers_list
+-- Workers that have not stopped, newest first, with their lease counts. $1 seen since $2 limit
 WITH held (worker, leases) AS MATERIALIZED (
-  SELECT leased_by, count(*) FROM {schema}.delivery_state
-  WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
-                             <= (SELECT {schema}.clock_us()) + 3600000000
-    AND disposition = 1
+  SELECT leased_by, count(*) FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
+  WHERE {is_leased}
   GROUP BY leased_by
 )
 SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
@@ -82,64 +78,40 @@ FROM {schema}.worker w
 WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint
 ORDER BY w.worker DESC LIMIT $2::bigint
 
--- name: workers_list (sqlite)
--- Workers that have not stopped, newest first, with their lease counts. ?1 seen since ?2 limit
-WITH held (worker, leases) AS MATERIALIZED (
-  SELECT leased_by, count(*) FROM delivery_state INDEXED BY delivery_state_leased
-  WHERE disposition = 1 GROUP BY leased_by
-)
-SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
-       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
-       w.webhook_slots, w.pools
-FROM worker w
-WHERE w.stopped_at IS NULL AND w.seen_at >= ?1
-ORDER BY w.worker DESC LIMIT ?2
-
 -- name: workers_running
 -- The host and PID of workers that have not reported a shutdown. $1 seen since
 SELECT host, pid FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 
--- name: envelopes (postgres)
+-- name: envelopes
 -- Unfinished deliveries by handler, envelope version and policy version: waiting, held and leased counts and the oldest
 -- enqueue time, then the numbers of held rows, leased rows and held flows scanned. Loose index scans find every waiting
--- route and held flow. The cap applies to each route, to held rows and to leased rows. Leases last at most an hour, so
--- the index scan stops there.
+-- route and held flow. The cap applies to each route, to held rows and to leased rows.
 -- $1 cap $2 limit on routes and on flows
 WITH RECURSIVE
-route (route) AS (
-  (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
-  UNION ALL
-  SELECT (SELECT s.route FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route ORDER BY s.route LIMIT 1)
-  FROM route r WHERE r.route IS NOT NULL
-),
-flow (flow) AS (
-  (SELECT flow FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT 1)
-  UNION ALL
-  SELECT (SELECT s.flow FROM {schema}.delivery_state s
-          WHERE s.hold <> 0 AND s.flow > f.flow ORDER BY s.flow LIMIT 1)
-  FROM flow f WHERE f.flow IS NOT NULL
-),
+{waiting_routes},
+{held_flows},
 flows (flow) AS MATERIALIZED (SELECT flow FROM flow WHERE flow IS NOT NULL LIMIT $2::bigint),
 held (seq) AS MATERIALIZED (
-  SELECT (SELECT s.seq FROM {schema}.delivery_state s WHERE s.hold <> 0 AND s.flow = f.flow ORDER BY s.flow LIMIT 1)
+  SELECT (SELECT s.seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_held */
+          WHERE s.hold <> 0 AND s.flow = f.flow ORDER BY s.flow LIMIT 1)
   FROM flows f
   UNION
-  SELECT w.seq FROM (SELECT seq FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint) w
+  SELECT w.seq FROM (SELECT seq FROM {schema}.delivery_state /* INDEXED BY delivery_state_held */
+                     WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint) w
 ),
 leased (seq) AS MATERIALIZED (
-  SELECT seq FROM {schema}.delivery_state
-  WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
-                             <= (SELECT {schema}.clock_us()) + 3600000000
-    AND disposition = 1
+  SELECT seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
+  WHERE {is_leased}
   LIMIT $1::bigint
 ),
 live (seq, kind) AS (
   SELECT w.seq, 0
   FROM (SELECT route FROM route WHERE route IS NOT NULL LIMIT $2::bigint) r
-  CROSS JOIN LATERAL (SELECT s.seq FROM {schema}.delivery_state s
-                      WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.route
-                      ORDER BY s.route, s.priority, s.available_at LIMIT $1::bigint) w
+  CROSS JOIN LATERAL (
+    SELECT w.seq FROM {schema}.delivery_state w /* NOT INDEXED */
+    WHERE w.seq = ANY (ARRAY(SELECT s.seq FROM {schema}.delivery_state s /* INDEXED BY delivery_state_ready */
+                             WHERE s.disposition = 0 AND s.hold = 0 AND s.route = r.route
+                             ORDER BY s.route, s.priority, s.available_at LIMIT $1::bigint)) OFFSET 0) w
   UNION ALL
   SELECT seq, 1 FROM held
   UNION ALL
@@ -153,59 +125,10 @@ SELECT d.handler, d.envelope_version,
        count(*) FILTER (WHERE l.kind = 2), min(d.first_queued_at),
        (SELECT count(*) FROM held), (SELECT count(*) FROM leased), (SELECT count(*) FROM flows)
 FROM live l
-CROSS JOIN LATERAL (SELECT t.generation, t.disposition FROM {schema}.delivery_state t WHERE t.seq = l.seq OFFSET 0) s
-CROSS JOIN LATERAL (SELECT e.handler, e.envelope_version, e.policy_version, e.first_queued_at
-                    FROM {schema}.delivery e WHERE e.seq = l.seq OFFSET 0) d
+CROSS JOIN LATERAL (SELECT s.generation, s.disposition FROM {schema}.delivery_state s /* NOT INDEXED */
+                    WHERE s.seq = l.seq OFFSET 0) s
+CROSS JOIN LATERAL (SELECT d.handler, d.envelope_version, d.policy_version, d.first_queued_at
+                    FROM {schema}.delivery d WHERE d.seq = l.seq OFFSET 0) d
 WHERE s.disposition <= 1
 GROUP BY d.handler, d.envelope_version, policy
 ORDER BY d.handler COLLATE "C", d.envelope_version, policy
-
--- name: envelopes (sqlite)
--- See the PostgreSQL version. ?1 cap ?2 limit on routes and on flows
-WITH RECURSIVE
-route (route) AS (
-  SELECT min(route) FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0
-  UNION ALL
-  SELECT (SELECT min(s.route) FROM delivery_state s INDEXED BY delivery_state_ready
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.route > r.route)
-  FROM route r WHERE r.route IS NOT NULL
-  LIMIT ?2
-),
-flow (flow) AS (
-  SELECT min(flow) FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0
-  UNION ALL
-  SELECT (SELECT min(s.flow) FROM delivery_state s INDEXED BY delivery_state_held
-          WHERE s.hold <> 0 AND s.flow > f.flow)
-  FROM flow f WHERE f.flow IS NOT NULL
-  LIMIT ?2
-),
-flows (flow) AS MATERIALIZED (SELECT flow FROM flow WHERE flow IS NOT NULL),
-held (seq) AS MATERIALIZED (
-  SELECT (SELECT s.seq FROM delivery_state s INDEXED BY delivery_state_held
-          WHERE s.hold <> 0 AND s.flow = f.flow LIMIT 1)
-  FROM flows f
-  UNION
-  SELECT seq FROM (SELECT seq FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 LIMIT ?1)
-),
-leased (seq) AS MATERIALIZED (
-  SELECT seq FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1 LIMIT ?1
-),
-live (seq, kind) AS (
-  SELECT s.seq, 0 FROM route r CROSS JOIN delivery_state s
-  WHERE s.seq IN (SELECT w.seq FROM delivery_state w INDEXED BY delivery_state_ready
-                  WHERE w.disposition = 0 AND w.hold = 0 AND w.route = r.route LIMIT ?1)
-  UNION ALL
-  SELECT seq, 1 FROM held
-  UNION ALL
-  SELECT seq, 2 FROM leased
-)
-SELECT d.handler, d.envelope_version,
-       CASE s.generation WHEN 0 THEN d.policy_version
-            ELSE (SELECT g.policy_version FROM generation g WHERE g.seq = s.seq AND g.generation = s.generation) END
-         AS policy,
-       sum(l.kind = 0), sum(l.kind = 1 AND s.disposition = 0), sum(l.kind = 2), min(d.first_queued_at),
-       (SELECT count(*) FROM held), (SELECT count(*) FROM leased), (SELECT count(*) FROM flows)
-FROM live l CROSS JOIN delivery_state s NOT INDEXED ON s.seq = l.seq CROSS JOIN delivery d ON d.seq = l.seq
-WHERE s.disposition <= 1
-GROUP BY d.handler, d.envelope_version, policy
-ORDER BY d.handler, d.envelope_version, policy

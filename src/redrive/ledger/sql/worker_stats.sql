@@ -12,17 +12,11 @@ SET claims = w.claims + excluded.claims, empty = w.empty + excluded.empty, lock_
 -- $1 before
 DELETE FROM {schema}.worker_minute WHERE minute < $1::bigint
 
--- name: tenant_minute_add (sqlite)
-INSERT INTO tenant_minute (minute, worker, tenant, served, dwell, dwell_max)
-SELECT ?1, ?2, value ->> 0, value ->> 1, value ->> 2, value ->> 3 FROM json_each(?3) WHERE true
-ON CONFLICT (minute, worker, tenant) DO UPDATE
-SET served = served + excluded.served, dwell = dwell + excluded.dwell, dwell_max = max(dwell_max, excluded.dwell_max)
-
--- name: tenant_minute_add (postgres)
+-- name: tenant_minute_add
 -- $1 minute $2 worker $3 JSON [[tenant, served, dwell, dwell_max], ...]
 INSERT INTO {schema}.tenant_minute AS t (minute, worker, tenant, served, dwell, dwell_max)
-SELECT $1::bigint, $2::integer, e.row ->> 0, (e.row ->> 1)::bigint, (e.row ->> 2)::bigint, (e.row ->> 3)::bigint
-FROM jsonb_array_elements($3::text::jsonb) AS e (row)
+SELECT $1::bigint, $2::integer, e.value ->> 0, (e.value ->> 1)::bigint, (e.value ->> 2)::bigint, (e.value ->> 3)::bigint
+FROM jsonb_array_elements($3::text::jsonb) AS e (value) WHERE true
 ON CONFLICT (minute, worker, tenant) DO UPDATE
 SET served = t.served + excluded.served, dwell = t.dwell + excluded.dwell,
     dwell_max = greatest(t.dwell_max, excluded.dwell_max)

@@ -148,7 +148,7 @@ def group_unfinished(
     if not is_complete and destination is not None:
         rows = tx.rows(sql("why_newest_destination"), (destination, now, MAX_SCANNED))
     else:
-        rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, MAX_SCANNED))
+        rows = tx.rows(sql("why_live"), (handler, now, tenant, destination, MAX_SCANNED))
     backlog = {
         WaitCondition(condition): WaitGroup(Count(count, not is_complete), at, seq)
         for condition, count, at, seq in rows
@@ -175,7 +175,7 @@ def group_unfinished_by_destination(tx: Tx, now: int, tenant: str, handler: str 
     backlogs: dict[str, Live] = {}
     rows = tx.rows(
         sql("why_live_tenant"),
-        (compute_share_id(tenant), handler, now, MAX_SCANNED + 1, json.dumps(waiting_routes(tx))),
+        (compute_share_id(tenant), now, handler, MAX_SCANNED + 1, json.dumps(waiting_routes(tx))),
     )
     for destination, condition, count, at, seq, scanned in rows:
         backlogs.setdefault(destination, {})[WaitCondition(condition)] = WaitGroup(

@@ -207,7 +207,7 @@ def build_preview(
         _Targets(tx, selection.as_dict()),
         pauses.ActivePauses() if unpaused else pauses.load_active(tx, now),
     )
-    already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
+    already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (besides, now))))
 
     @cache
     def dead_events(destination: str) -> set[bytes]:

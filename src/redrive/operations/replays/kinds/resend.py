@@ -40,7 +40,7 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
     def finish(self, tx: Tx, now: int, number: int, preview: ResendPlanPreview, target: ConfiguredQueue | None) -> None:
         """Refuse events that another resend has planned since the preview. A backfill skips them when it runs."""
         tx.rows(sql("audit_lock"))  # a concurrent plan holds this lock until it commits
-        planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, number))))
+        planned = set(map(tuple, tx.rows(sql("resend_planned"), (number, now))))
         if any(copy.original and (copy.event, copy.destination) in planned for copy in preview.copies):
             hint = "to find the other resend, run: redrive replay list"
             raise Conflict("some of the selected events are now in another resend", param="selection", hint=hint)
