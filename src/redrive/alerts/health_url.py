@@ -13,13 +13,13 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from redrive.domain.handlers import ALERT
-from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.errors import RedriveError
 from redrive.health.blockers.records import BlockerCode
 from redrive.health.blockers.survey import survey_health
 from redrive.ledger.base import Ledger
-from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.statements import ledger_now
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 from redrive.process.threads import start_thread
 
@@ -98,4 +98,4 @@ def _read_status(tx: Tx, now: int) -> HealthStatus:
         return "no_worker"
     if codes & _STOPPED_CODES:
         return "work_stopped"
-    return "ok" if tx.rows(sql("workers_seen"), (now - LIVE_US, 1)) else "no_worker_needed"
+    return "ok" if live_workers(tx, now) else "no_worker_needed"

@@ -10,7 +10,6 @@ from redrive.domain.identity import from_text
 from redrive.domain.limits import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.policy import ResolvedPolicy
-from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.health.blockers.causes import Cause, CauseFinder, limit_scope_of
 from redrive.health.blockers.halted_replays import find_stall
@@ -26,10 +25,11 @@ from redrive.ledger.queries.own_reasons import readable_reason
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
-from redrive.ledger.stats.load import MAX_WORKERS, webhook_slots
+from redrive.ledger.stats.load import webhook_slots
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tables.pools import pool_of
 from redrive.ledger.tables.replay_plans import get_replay
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 
 _MAX_AHEAD: Final = 1_000
@@ -253,7 +253,7 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
         )
         text += f", sharing workers with {count_text}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
-    slots = sum(row[1] for row in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS)))
+    slots = sum(worker.slots for worker in live_workers(tx, now))
     separate_slots = sum(webhook_slots(tx, now)) if view.handler == WEBHOOK else 0
     if separate_slots:
         if running >= separate_slots * 3 // 4:  # the rest is reserved for destinations with no request in flight

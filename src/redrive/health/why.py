@@ -32,7 +32,7 @@ from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.scope_names import ScopeFormatter, refuse_limit_only_scope, suggest_name
 from redrive.ledger.records import Count, Record
-from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.statements import ALL_ROWS, ledger_now, sql
 from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.backlog import running_groups
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -302,7 +302,7 @@ class Insight:
 def _require_known_scope(tx: Tx, now: int, limit_scope: Gate) -> Gate:
     """Return a handler or credential scope if it exists. Otherwise raise :class:`NotFound` with suggestions."""
     if limit_scope.kind is GateKind.HANDLER:
-        known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.MAX_WORKERS, MAX_SCANNED))}
+        known_names = {row[0] for row in tx.rows(sql("why_handlers"), (ALL_ROWS, MAX_SCANNED))}
     else:
         known_names = {scope for _, scope in tx.rows(sql("destination_credentials"))}
         known_names |= {view.name for view in limit_scopes.list_scopes(tx, now, limit_scope.kind)}

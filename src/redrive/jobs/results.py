@@ -43,7 +43,7 @@ def _find_job(tx: Tx, delivery_id: str) -> tuple[int, Disposition | None]:
     """Return the seq and state of a job or, if it was replaced by one with the same arguments, of that job."""
     seq = timeline.resolve_seq(tx, delivery_id)
     while True:
-        state = next((Disposition(row[0]) for row in tx.rows(sql("job_state"), (seq,))), None)
+        state = next((Disposition(row[0]) for row in tx.rows(sql("stands"), (seq,))), None)
         ids = tx.rows(sql("result_replacement"), (seq,)) if state is Disposition.CANCELLED else ()
         if not (ids and (equal := tx.rows(sql("result_equal_job"), (seq, from_text("dlv", ids[0][0]))))):
             return seq, state

@@ -15,7 +15,7 @@ lazy import psycopg
 
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.migrate import PendingMigrations, Progress, SchemaMigration
-from redrive.ledger.statements import load_statements, sql
+from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.fork import FORK_LOCK
 lazy from redrive.ledger.base import Ledger
@@ -141,8 +141,7 @@ def drop(url: str) -> None:
         return
     file = path_of(url)
     with FORK_LOCK, closing(connect(file)) as connection:
-        if read_schema_version(connection, file):  # otherwise, tables with these names belong to the application
-            connection.executescript(load_statements("sqlite")["schema_drop"])
+        sqlite.drop(connection, file)
 
 
 def run_checks(url: str, environment: str) -> Iterator[CheckResult]:

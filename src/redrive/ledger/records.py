@@ -8,7 +8,7 @@ a header or a response body.
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Any, Final, NamedTuple, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
@@ -24,6 +24,9 @@ from redrive.ledger.record_base import Record as Record
 from redrive.ledger.times import format_iso as format_iso
 from redrive.ledger.times import format_span as format_span
 from redrive.ledger.times import format_whole_seconds as format_whole_seconds
+
+_FROM_ATTEMPTS: Final = ("effect", "ambiguity", "last_status", "last_error", "last_location", "throttled")
+"""The fields that ``ambiguity.with_effects`` fills in. A row has the other fields, in order."""
 
 
 def flag_words(flags: int) -> tuple[str, ...]:
@@ -116,47 +119,22 @@ class DeliveryView(Record):
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``show`` statement."""
-        (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *remaining) = row
-        (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *remaining) = remaining
-        (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *remaining) = remaining
-        (envelope, policy, worker, started_at, leased_until, *remaining) = remaining
-        lock, sequence, event_version = (*remaining, None, None, None)[:3]
-        return cls(
-            id=to_text("dlv", delivery_id),
-            handler=handler,
-            tenant=tenant,
-            scope=scope,
-            destination=destination,
-            key=key,
-            event_id=None if event_id is None else to_text("evt", event_id),
-            event_type=event_type,
-            event_key=event_key,
-            disposition=Disposition(disposition).label,
-            hold=hold_word(hold),
-            generation=generation,
-            attempt=attempt,
-            max_attempts=max_attempts,
-            deadline_at=deadline_at % BLOCKED_OFFSET_US,
-            available_at=available_at,
-            fence=fence,
-            lane=Lane(lane).name.lower(),
-            priority=priority,
-            last_category=category,
-            ambiguous=bool(ambiguous),
-            cancel_requested=bool(cancel),
-            deferrals=deferrals,
-            first_queued_at=queued,
-            first_due_at=due,
-            content_type=content_type,
-            envelope_version=envelope,
-            policy_version=str(policy),
-            worker=worker,
-            started_at=started_at,
-            lease_expires_at=leased_until,
-            lock=lock,
-            sequence=sequence,
-            event_version=event_version,
+        values = dict(zip(_DELIVERY_COLUMNS, row, strict=True))
+        values.update(
+            id=to_text("dlv", values["id"]),
+            event_id=values["event_id"] and to_text("evt", values["event_id"]),
+            disposition=Disposition(values["disposition"]).label,
+            hold=hold_word(values["hold"]),
+            deadline_at=values["deadline_at"] % BLOCKED_OFFSET_US,
+            lane=Lane(values["lane"]).name.lower(),
+            ambiguous=bool(values["ambiguous"]),
+            cancel_requested=bool(values["cancel_requested"]),
+            policy_version=str(values["policy_version"]),
         )
+        return cls(**values)
+
+
+_DELIVERY_COLUMNS: Final = [field.name for field in fields(DeliveryView) if field.name not in _FROM_ATTEMPTS]
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +194,7 @@ class AttemptView(Record):
     def from_row(cls, delivery: bytes, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``attempts`` statement."""
         (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *remaining) = row
-        status, retry_after, next_at, deferrals, flags, excerpt, location, message, *optional = remaining
+        status, retry_after, next_at, deferrals, flags, excerpt, location, message, stack = remaining
         return cls(
             id=to_text("att", attempt_id(delivery, fence)),
             number=number,
@@ -234,12 +212,11 @@ class AttemptView(Record):
             deferrals=deferrals,
             flags=flag_words(flags),
             excerpt=None if status is None else excerpt,
-            error=excerpt
-            if status is None
-            else None,  # without a response, the excerpt column holds the exception class
+            # Without a response, the excerpt column holds the exception class.
+            error=excerpt if status is None else None,
             location=location,
             message=message,
-            stack=decode_stack(optional[0]) if optional and optional[0] else (),
+            stack=decode_stack(stack) if stack else (),
         )
 
 
@@ -292,49 +269,22 @@ class DeadLetterView(Record):
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
-        """Build the record from a row of ``search.DEAD_COLUMNS``."""
-        (
-            number,
-            delivery,
-            generation,
-            state,
-            handler,
-            tenant,
-            scope,
-            destination,
-            event,
-            event_type,
-            *remaining,
-        ) = row
-        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, *remaining = remaining
-        queued, envelope, key, *order_keys = remaining
-        lock, sequence = order_keys or (None, None)
-        return cls(
-            number=number,
+        """Build the record from a row of ``search.dead_statement``."""
+        values = dict(zip(_DEAD_LETTER_COLUMNS, row, strict=True))
+        delivery, generation = values["delivery"], values["generation"]
+        values.update(
             delivery=to_text("dlv", delivery),
-            generation=generation,
             replay_id=to_text("gen", replay_id(delivery, generation)) if generation else None,
-            state=state,
-            handler=handler,
-            tenant=tenant,
-            scope=scope,
-            destination=destination,
-            event_id=None if event is None else to_text("evt", event),
-            event_type=event_type,
-            cause=cause,
-            category=category,
-            attempts=attempts,
-            first_at=first_at,
-            last_at=last_at,
-            ambiguous=bool(ambiguous),
-            policy_version=str(policy),
-            died_at=died_at,
-            first_queued_at=queued,
-            envelope_version=envelope,
-            key=key,
-            lock=lock,
-            sequence=sequence,
+            event_id=values["event_id"] and to_text("evt", values["event_id"]),
+            ambiguous=bool(values["ambiguous"]),
+            policy_version=str(values["policy_version"]),
         )
+        return cls(**values)
+
+
+_DEAD_LETTER_COLUMNS: Final = [
+    field.name for field in fields(DeadLetterView) if field.name not in ("replay_id", *_FROM_ATTEMPTS)
+]
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ def temporary_ledger(folder: Path, now: int) -> str:
     with FORK_LOCK, contextlib.closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("PRAGMA synchronous = OFF")
         RawTx(connection).run(sql("sandbox_set_created_at"), (now,))
-        RawTx(connection).run(sql("sandbox_set_clock"), (now,))
+        RawTx(connection).run(sql("clock_set"), (now,))
         record_location(RawTx(connection))
     return sqlite_url(path)
 

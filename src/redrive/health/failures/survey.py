@@ -46,6 +46,7 @@ from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import FailureCount, Success
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.replay_plans import get_replay_by_number, other_replays
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 
 MAX_GROUPS: Final = 1_000
@@ -315,7 +316,8 @@ def _describe(
     names = failures.destination_names(
         tx, {group.key.subject for group in groups if group.key.kind is FailureKind.DESTINATION}
     )
-    workers = failures.versioned_workers(tx, now) if groups and with_advice else []
+    workers = live_workers(tx, now) if groups and with_advice else []
+    versioned = [(worker, worker.handlers) for worker in workers if worker.app_version is not None]
     has_own_faults = any(group.key.category == Category.OWN_FAULT for group in groups)
     unusable = unusable_destinations(tx, now, tenant) if has_own_faults else {}
     options = find_recovery_options(tx, {seq for group in groups if with_advice for seq in group.backlog.sample_dead()})
@@ -325,9 +327,9 @@ def _describe(
 
     def new_version(group: Group) -> str | None:
         failed_on = max(count.newest_worker or 0 for count in group.backlog.counts)
-        newest = next((worker for worker in workers if not worker.handlers.isdisjoint(group.handlers)), None)
-        is_new = newest is not None and newest.number > failed_on > 0 and newest.version != version_of(failed_on)
-        return newest.version if newest is not None and is_new else None
+        newest = next((worker for worker, handlers in versioned if not handlers.isdisjoint(group.handlers)), None)
+        is_new = newest is not None and newest.number > failed_on > 0 and newest.app_version != version_of(failed_on)
+        return newest.app_version if newest is not None and is_new else None
 
     def describe(group: Group) -> FailureGroup:
         (kind, subject, category, status, error, function, task), backlog = group.key, group.backlog

@@ -6,13 +6,13 @@ import socket
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED, append_audit
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 
 _SET_BACK: Final = (
@@ -81,7 +81,7 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
 
 def _local_worker_pids(tx: Tx, now: int) -> list[int]:
     hostname = socket.gethostname()
-    return [pid for host, pid in tx.rows(sql("workers_running"), (now - LIVE_US,)) if host == hostname]
+    return [worker.pid for worker in live_workers(tx, now) if worker.host == hostname]
 
 
 def _is_alive(pid: int) -> bool:

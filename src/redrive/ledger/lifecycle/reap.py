@@ -2,7 +2,7 @@
 
 import logging
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from redrive.domain.delivery import (
     AttemptCompletion,
@@ -28,6 +28,7 @@ from redrive.ledger.lifecycle.close import (
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Row, Tx, int_array
 
 _log = logging.getLogger("redrive.ledger")
@@ -38,17 +39,18 @@ def reap(
     now: int,
     limit: int,
     u: Sequence[float],
-    known: frozenset[tuple[str, int]],
+    own_routes: Collection[tuple[str, int]],
     lost_by: Callable[[int], int] = no_grace_period,
 ) -> ReapResult:
     """Fail the attempts of lost workers under the normal retry policy, and expire overdue waiting deliveries.
 
-    ``lost_by`` gives the cutoff for treating an expired lease as lost; see :meth:`WorkLedger.reap`. ``known`` has the
-    (handler, envelope version) pairs of live workers, to identify deliveries that expired because no worker could run
-    them. ``u`` has random numbers for jitter and is cycled through.
+    ``lost_by`` gives the cutoff for treating an expired lease as lost; see :meth:`WorkLedger.reap`. ``own_routes`` has
+    the caller's (handler, envelope version) pairs. With those of live workers, they identify deliveries that expired
+    because no worker could run them. ``u`` has random numbers for jitter and is cycled through.
 
     A delivery under an operator's hold, or a pause that stops aging, has its deadline extended instead of expiring.
     """
+    known = frozenset(own_routes).union(*(worker.routes for worker in live_workers(tx, now)))
     handlers = {handler for handler, _ in known}
     is_aging_stopped = pauses.is_aging_stopped(tx)
     extended_count = 0

@@ -59,7 +59,7 @@ def apply_results(tx: Tx, now: int, destination: str, jobs: Sequence[JobTally], 
     """Add a worker's results to a destination's streaks, slow or resume their jobs, and return the verdict."""
     prefer_index_scans(tx)
     has_failures = any(tally.failed for tally in jobs)
-    sample = tx.rows(sql("failing_work_ledger_tenants"), (_SAMPLED_TENANTS,)) if has_failures else []
+    sample = tx.rows(sql("tenants_with_deliveries"), (_SAMPLED_TENANTS,)) if has_failures else []
     with failing_work.editing(tx, now, destination, {tally.tenant for tally in jobs}) as streaks:
         healthy_at, has_returned = streaks.healthy_at, streaks.ends_outage(now, jobs)
         verdict = streaks.judge(rules, now, jobs, {tenant for (tenant,) in sample} - {ALERT_TENANT})

@@ -173,8 +173,8 @@ def refuse_limit_only_scope(tx: Tx, scope: Gate) -> None:
         hint = "select either the handler or the tenant"
         raise InvalidInput(f"{scope} can only have limits", param="gate", hint=hint)
     kind = scope.kind.label
-    statement = "tenant_has_deliveries" if scope.kind is GateKind.TENANT else "destination_has_deliveries"
-    if scope.is_template and not tx.rows(sql(statement), (scope.name,))[0][0]:
+    statement = "tenant_has_delivery" if scope.kind is GateKind.TENANT else "destination_has_delivery"
+    if scope.is_template and not tx.rows(sql(statement), (scope.name,)):
         wider_scope = "everything" if scope.kind is GateKind.TENANT else f"the handler {WEBHOOK}"
         hint = f"name one {kind}, or select {wider_scope}"
         raise InvalidInput(f"* stands for each {kind} only when you set or clear a limit", param="gate", hint=hint)
@@ -200,7 +200,7 @@ def register_policy(tx: Tx, now: int, policy: str) -> None:
 
 def is_job_destination(tx: Tx, name: str) -> bool:
     """Return whether any job in the ledger has a destination with this name."""
-    return bool(tx.rows(sql("destination_has_deliveries"), (name,))[0][0])
+    return bool(tx.rows(sql("destination_has_delivery"), (name,)))
 
 
 def list_tenants(tx: Tx) -> list[str]:

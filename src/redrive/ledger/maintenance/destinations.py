@@ -42,7 +42,7 @@ def delete_scope(tx: Tx, now: int, scope: Gate) -> None:
     tx.post(sql("purge_scope_pauses"), key)
     tx.post(sql("purge_scope_events"), key)
     if scope.kind is GateKind.DESTINATION:
-        for name in ("purge_breaker_window", "failure_streak_end", "purge_work_counters", "purge_receiver_duplicates"):
+        for name in ("breaker_window_drop", "failure_streak_end", "purge_work_counters", "purge_receiver_duplicates"):
             tx.post(sql(name), (scope.name,))
 
 

@@ -1,7 +1,6 @@
 """The PostgreSQL implementation of the ledger interface."""
 
 import asyncio
-import json
 import threading
 import weakref
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -13,7 +12,6 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import (
-    LIVE_US,
     ClaimResult,
     Granted,
     HandlerDefaults,
@@ -370,15 +368,8 @@ class PostgresLedger:
         leases of workers that may still be alive.
         """
         own_routes = frozenset(routes)
-
-        def operation(tx: Tx, now: int) -> ReapResult:
-            known_routes = set(own_routes)
-            for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
-                known_routes.update((handler, version) for handler, version in json.loads(text))
-            return reaper.reap(tx, now, limit, u, frozenset(known_routes), lost_by)
-
         try:
-            return await self.transact(operation, "reap")
+            return await self.transact(lambda tx, now: reaper.reap(tx, now, limit, u, own_routes, lost_by), "reap")
         finally:
             self._poller.invalidate()
 
@@ -436,12 +427,7 @@ class PostgresLedger:
         return now
 
     async def policy(self, version: int) -> ResolvedPolicy:
-        cached_policy = policies.get_cached(version)
-        return (
-            cached_policy
-            if cached_policy is not None
-            else await self.read(lambda tx: policies.load_policy(tx, version))
-        )
+        return policies.get_cached(version) or await self.read(lambda tx: policies.load_policy(tx, version))
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         return self._notifier.subscribe(listener, self._poller)

@@ -33,6 +33,7 @@ from redrive.ledger.queries.filters import (
     intersect_ranges,
     keys_between,
     last_attempt,
+    scan_end,
     time_range_clauses,
     was_replayed,
 )
@@ -40,10 +41,10 @@ from redrive.ledger.queries.order_keys import filtered_keys, is_kind, key_clause
 from redrive.ledger.queries.schema import (
     ENDS,
     attempt,
-    compile_statement,
     dead_letter,
     delivery,
     event,
+    fetch,
     generation,
     order_member,
     redrive_item,
@@ -135,7 +136,7 @@ def _costs_more_than_events(tx: Tx, plan: _SearchPlan) -> bool:
 def _key_span(tx: Tx, key: sa.Column[Any]) -> int:
     """Return an upper bound on a table's number of rows, from both ends of its primary key."""
     first, last = (sa.select(end(key)).scalar_subquery() for end in (sa.func.min, sa.func.max))
-    return tx.rows(*compile_statement(tx, sa.select(last - first + _ONE)))[0][0] or 0
+    return fetch(tx, sa.select(last - first + _ONE))[0][0] or 0
 
 
 def _start_at_replay(tx: Tx, plan: _SearchPlan, replay: ReplayView) -> _SearchPlan:
@@ -203,7 +204,7 @@ def scan_ranges(
         low = None if confined and filters.event_types is not None else find_boundary(tx, plan, most)
         query = _statement(tx, plan if low is None else replace(plan, low=low), most)
         columns = (query.selected_columns[name] for name in (*own_columns, "event_key", "event_id"))
-        rows = [ScannedDelivery(*row) for row in tx.rows(*compile_statement(tx, query.with_only_columns(*columns)))]
+        rows = [ScannedDelivery(*row) for row in fetch(tx, query.with_only_columns(*columns))]
         if len(rows) > most:
             del rows[most:]
             end = rows[-1]
@@ -214,7 +215,7 @@ def scan_ranges(
             end = rows[-1]
         else:
             end_query = sa.select(*(delivery.c[name] for name in own_columns)).where(delivery.c.seq == low)
-            end = ScannedDelivery(*tx.rows(*compile_statement(tx, end_query))[0])
+            end = ScannedDelivery(*fetch(tx, end_query)[0])
         yield rows, end
         plan = replace(plan, high=end.seq)
 
@@ -222,9 +223,7 @@ def scan_ranges(
 def _dead_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
     """Return the sequence number of the ``max_rows``-th newest dead letter's delivery, or None if none is older."""
     seq = dead_letter.c.seq
-    query = sa.select(seq).where(*_within(seq, plan)).order_by(seq.desc())
-    rows = tx.rows(*compile_statement(tx, query.offset(max_rows - 1).limit(2)))
-    return rows[0][0] if len(rows) == 2 else None
+    return scan_end(tx, sa.select(seq).where(*_within(seq, plan)).order_by(seq.desc()), max_rows)
 
 
 def oldest_seqs(
@@ -244,10 +243,7 @@ def oldest_seqs(
         plan = _start_at_replay(tx, plan, planned_in)
     plan = _avoid_full_scan(tx, plan)
     search = _statement(tx, replace(plan, low=max(after + 1, plan.low or 0), direction=sa.asc), limit)
-    return [
-        seq
-        for (seq,) in tx.rows(*compile_statement(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))
-    ]
+    return [seq for (seq,) in fetch(tx, search.with_only_columns(search.selected_columns[0]).limit(limit))]
 
 
 def _choose_bulk_path(tx: Tx, filters: DeliveryFilter, after: int) -> Start | None:
@@ -281,8 +277,7 @@ def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
         scan = _name_scan(tx, plan.start, plan.filters, plan.low, plan.high)
     else:
         return None
-    rows = tx.rows(*compile_statement(tx, scan.offset(max_rows - 1).limit(2)))
-    return rows[0][0] if len(rows) == 2 else None
+    return scan_end(tx, scan, max_rows)
 
 
 def _name_scan(
@@ -300,7 +295,7 @@ def small_key_members(tx: Tx, filters: DeadLetterFilter) -> list[int] | None:
     """Return seqs that include every match of the lock and sequence filters, or None unless there are only a few."""
     for scope in _NAME_INDEXES:
         if scope in filtered_keys(filters) and _is_small(tx, scope, filters):
-            return [seq for (seq,) in tx.rows(*compile_statement(tx, _name_scan(tx, scope, filters)))]
+            return [seq for (seq,) in fetch(tx, _name_scan(tx, scope, filters))]
     return None
 
 
@@ -309,8 +304,7 @@ def _unfinished_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None
     position = state.c.seq + _ZERO  # forces the partial index instead of the primary key
     query = sa.select(position).where(state.c.disposition <= _ONE, *_within(position, plan))
     query = query.with_hint(state, "INDEXED BY delivery_state_deadline", dialect_name="sqlite")
-    rows = tx.rows(*compile_statement(tx, query.order_by(position.desc()).offset(max_rows - 1).limit(2)))
-    return rows[0][0] if len(rows) == 2 else None
+    return scan_end(tx, query.order_by(position.desc()), max_rows)
 
 
 def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.ColumnElement[Any]]:
@@ -509,7 +503,7 @@ def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Dispo
 
 def _is_small(tx: Tx, scope: Start, filters: DeadLetterFilter | DeliveryFilter, size: int | None = None) -> bool:
     """Return whether the name in the filter ``scope`` has at most ``size`` deliveries, by default ``_SMALL_SCOPE``."""
-    return not tx.rows(*compile_statement(tx, _name_scan(tx, scope, filters).offset(size or _SMALL_SCOPE).limit(1)))
+    return not fetch(tx, _name_scan(tx, scope, filters).offset(size or _SMALL_SCOPE).limit(1))
 
 
 def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:

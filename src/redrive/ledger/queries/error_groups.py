@@ -9,7 +9,7 @@ from redrive.domain.identity import to_text
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.queries.filters import ERROR, failure_time, last_attempt_value, select_last_attempt
-from redrive.ledger.queries.schema import attempt, compile_statement, dead_letter, delivery
+from redrive.ledger.queries.schema import attempt, dead_letter, delivery, fetch
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup, merge_by_cause
 from redrive.ledger.statements import prefer_index_scans
@@ -68,7 +68,7 @@ def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> 
         .join_from(groups, newest, newest.c.dead_letter == grouped.newest)
         .order_by(grouped.newest.desc())
     )
-    rows = tx.rows(*compile_statement(tx, statement))
+    rows = fetch(tx, statement)
     return merge_by_cause(
         ErrorGroup(handler, error, location, count, first_at, last_at, to_text("dlv", bytes(raw_id)), *others)
         for handler, error, location, count, first_at, last_at, raw_id, *others in rows

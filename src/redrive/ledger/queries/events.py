@@ -21,7 +21,7 @@ from redrive.ledger.queries.filters import (
     keys_between,
     time_range_clauses,
 )
-from redrive.ledger.queries.schema import compile_statement, delivery, event, identity, state
+from redrive.ledger.queries.schema import delivery, event, fetch, identity, state
 from redrive.ledger.tables.destinations import is_endpoint
 from redrive.ledger.tx import Tx
 
@@ -83,16 +83,10 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         query = query.where(sa.func.substr(e.event_type, 1, len(OWN_EVENT_PREFIX)) != OWN_EVENT_PREFIX)
     query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
-    while rows := tx.rows(
-        *compile_statement(tx, query.where(*time_range_clauses(e.event_seq, low, MAX_SEQ if high is None else high)))
-    ):
+    while rows := fetch(tx, query.where(*time_range_clauses(e.event_seq, low, MAX_SEQ if high is None else high))):
         ids = [webhook_delivery_id(tenant, bytes(row[1]), destination) for row in rows]
         identity_query = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
-        purged_ids = {
-            bytes(raw_id)
-            for raw_id, purged_at in tx.rows(*compile_statement(tx, identity_query))
-            if purged_at is not None
-        }
+        purged_ids = {bytes(raw_id) for raw_id, purged_at in fetch(tx, identity_query) if purged_at is not None}
         cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
         for delivery_id, row in zip(ids, rows, strict=True):
             event_seq, raw_id, event_type, accepted_at, lacks_payload, delayed_until, event_channels, count = row

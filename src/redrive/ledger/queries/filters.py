@@ -17,7 +17,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, LATE_SUCCESS_KINDS
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.ledger.queries.schema import attempt, compile_statement, transition
+from redrive.ledger.queries.schema import attempt, compile_statement, fetch, transition
 from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
 from redrive.ledger.tables.resends import RESEND
@@ -258,6 +258,12 @@ def index_range(
     return sa.and_(row >= lower_bound, row < upper_bound)
 
 
+def scan_end(tx: Tx, scan: Select, max_rows: int) -> int | None:
+    """Return the key in row number ``max_rows`` of an ordered scan, or None if no row follows that one."""
+    rows = fetch(tx, scan.offset(max_rows - 1).limit(2))
+    return rows[0][0] if len(rows) == 2 else None
+
+
 def keys_between(
     tx: Tx,
     key: sa.ColumnElement[int],
@@ -279,11 +285,9 @@ def keys_between(
     skew_us = -skew_us if certain else skew_us
     audit = schema.audit.c
     repair_query = sa.select(audit.audit).where(audit.target == CLOCK, audit.action == CLOCK_REPAIRED).limit(1)
-    if tx.rows(*compile_statement(tx, repair_query)):  # a PostgreSQL ledger can inherit a repair from SQLite
+    if fetch(tx, repair_query):  # a PostgreSQL ledger can inherit a repair from SQLite
         return None, None
-    low, high = (
-        tx.rows(*compile_statement(tx, sa.select(aggregate(key))))[0][0] for aggregate in (sa.func.min, sa.func.max)
-    )
+    low, high = (fetch(tx, sa.select(aggregate(key)))[0][0] for aggregate in (sa.func.min, sa.func.max))
     if low is None:
         return None, None
     probe = sa.select(key, time).where(key >= 0).order_by(key).limit(1)

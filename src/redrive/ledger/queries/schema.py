@@ -7,7 +7,7 @@ from sqlalchemy.dialects.postgresql.base import PGDialect
 from sqlalchemy.dialects.sqlite.base import SQLiteCompiler, SQLiteDialect
 from sqlalchemy.sql.compiler import SQLCompiler
 
-from redrive.ledger.tx import Params, Tx
+from redrive.ledger.tx import Params, Row, Tx
 
 metadata: Final = sa.MetaData()
 
@@ -55,6 +55,7 @@ attempt: Final = _table(
 )
 idempotent_handler: Final = _table("idempotent_handler", "first_worker", "handler")
 transition: Final = _table("transition", "seq", "kind category")
+# In the order of the fields of AuditEntry.
 audit: Final = _table("audit", "audit at", "actor role source action target reason before after", "digest")
 destination: Final = _table("destination", "", "destination_id name")
 
@@ -91,3 +92,8 @@ def compile_statement(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]
     compiler = cast("SQLCompiler", statement.compile(**options, compile_kwargs={"render_postcompile": True}))
     values = compiler.params
     return str(compiler), [values[name] for name in compiler.positiontup or ()]
+
+
+def fetch(tx: Tx, statement: sa.ClauseElement) -> list[Row]:
+    """Run a statement and return all its rows."""
+    return tx.rows(*compile_statement(tx, statement))

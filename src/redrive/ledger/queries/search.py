@@ -39,6 +39,7 @@ from redrive.ledger.queries.filters import (
     index_range,
     intersect_ranges,
     keys_between,
+    scan_end,
     time_range_clauses,
     took_effect,
     was_replayed,
@@ -47,11 +48,11 @@ from redrive.ledger.queries.order_keys import key_clauses, key_columns
 from redrive.ledger.queries.schema import (
     attempt,
     audit,
-    compile_statement,
     dead_letter,
     delivery,
     destination,
     event,
+    fetch,
     foreign_letter,
     generation,
     identity,
@@ -95,9 +96,7 @@ def search_deliveries(
     """
     prefer_index_scans(tx)
     statement = delivery_statement(tx, filters, parse_delivery_cursor(tx, after), _check_limit(limit), among=among)
-    rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
-    items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
-    return Page(items, items[-1].id if len(rows) > limit else None)
+    return _delivery_page(tx, statement, limit)
 
 
 def search_deliveries_bounded(
@@ -107,12 +106,16 @@ def search_deliveries_bounded(
     prefer_index_scans(tx)
     before = parse_delivery_cursor(tx, after)
     statement, low = bounded_statement(tx, filters, before, _check_limit(limit), most, confined=confined)
-    rows = tx.rows(*compile_statement(tx, statement)) if statement is not None else []
+    page = _delivery_page(tx, statement, limit)
+    if page.next is not None or low is None:
+        return page
+    return Page(page.items, to_text("dlv", bytes(tx.rows(sql("delivery_named"), (low,))[0][0])))
+
+
+def _delivery_page(tx: Tx, statement: Select | None, limit: int) -> Page[DeliveryView]:
+    rows = [] if statement is None else fetch(tx, statement)
     items = with_effects(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
-    if len(rows) > limit or low is None:
-        return Page(items, items[-1].id if len(rows) > limit else None)
-    boundary_query = sa.select(delivery.c.delivery_id).where(delivery.c.seq == low)
-    return Page(items, to_text("dlv", bytes(tx.rows(*compile_statement(tx, boundary_query))[0][0])))
+    return Page(items, items[-1].id if len(rows) > limit else None)
 
 
 def search_dead_bounded(
@@ -121,31 +124,18 @@ def search_dead_bounded(
     """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
     prefer_index_scans(tx)
     dead, before = dead_letter.c, _parse_dead_cursor(tx, after)
-    low = _scan_boundary(tx, before, most) if small_key_members(tx, filters) is None else None
+    scan = sa.select(dead.dead_letter).where(*time_range_clauses(dead.dead_letter, None, before))
+    low = scan_end(tx, scan.order_by(dead.dead_letter.desc()), most) if small_key_members(tx, filters) is None else None
     statement = dead_statement(tx, filters, before, _check_limit(limit))
-    rows = tx.rows(*compile_statement(tx, statement if low is None else statement.where(dead.dead_letter >= low)))
-    dead_letters = with_effects(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
-    if len(rows) > limit or low is None:
-        return Page(
-            dead_letters,
-            _dead_cursor(dead_letters[-1].delivery, dead_letters[-1].generation) if len(rows) > limit else None,
-        )
+    pairs, next_cursor = _dead_page(tx, statement.where(*time_range_clauses(dead.dead_letter, low, None)), limit)
+    dead_letters = [view for _, view in pairs]
+    if next_cursor is not None or low is None:
+        return Page(dead_letters, next_cursor)
     boundary_query = sa.select(delivery.c.delivery_id, dead.generation).where(
         delivery.c.seq == dead.seq, dead.dead_letter == low
     )
-    ((raw_id, number),) = tx.rows(*compile_statement(tx, boundary_query))
+    ((raw_id, number),) = fetch(tx, boundary_query)
     return Page(dead_letters, _dead_cursor(to_text("dlv", bytes(raw_id)), number))
-
-
-def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
-    """Return the dead letter number at which a newest-first scan of ``max_rows`` rows stops, or None at the end."""
-    dead = dead_letter.c
-    clauses = [] if before is None else [dead.dead_letter < before]
-    boundary_query = (
-        sa.select(dead.dead_letter).where(*clauses).order_by(dead.dead_letter.desc()).offset(max_rows - 1).limit(2)
-    )
-    rows = tx.rows(*compile_statement(tx, boundary_query))
-    return rows[0][0] if len(rows) == 2 else None
 
 
 def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
@@ -156,13 +146,11 @@ def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
         cheap_filters = replace(cheap_filters, lock=None, sequence=None)
     query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation, dead_letter.c.last_at)
     if cheap_filters == filters:
-        count = tx.rows(
-            *compile_statement(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery()))
-        )[0][0]
+        count = fetch(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery()))[0][0]
         return Count(min(count, most), count > most)
     newest = query.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
     match_count = sa.func.sum(sa.case((sa.and_(*_lookup_clauses(newest.c, filters)), 1), else_=0))
-    count, matches = tx.rows(*compile_statement(tx, sa.select(sa.func.count(), match_count).select_from(newest)))[0]
+    count, matches = fetch(tx, sa.select(sa.func.count(), match_count).select_from(newest))[0]
     return Count(int(matches or 0), count > most)
 
 
@@ -177,13 +165,14 @@ def search_dead_with_seqs(
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
     """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
     prefer_index_scans(tx)
-    rows = tx.rows(
-        *compile_statement(tx, dead_statement(tx, filters, _parse_dead_cursor(tx, after), _check_limit(limit)))
-    )
-    seqs = [row[-1] for row in rows[:limit]]
-    dead_letters = with_effects(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
-    next_cursor = _dead_cursor(dead_letters[-1].delivery, dead_letters[-1].generation) if len(rows) > limit else None
-    return list(zip(seqs, dead_letters, strict=True)), next_cursor
+    return _dead_page(tx, dead_statement(tx, filters, _parse_dead_cursor(tx, after), _check_limit(limit)), limit)
+
+
+def _dead_page(tx: Tx, statement: Select, limit: int) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
+    rows = fetch(tx, statement)
+    pairs = [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]]
+    views = with_effects(tx, pairs)
+    return pairs, _dead_cursor(views[-1].delivery, views[-1].generation) if len(rows) > limit else None
 
 
 def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> list[DeadLetterCount]:
@@ -192,7 +181,7 @@ def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> l
     With ``applied``, count only those that are known to have taken effect.
     """
     prefer_index_scans(tx)
-    rows = tx.rows(*compile_statement(tx, count_statement(tx, filters, applied=applied)))
+    rows = fetch(tx, count_statement(tx, filters, applied=applied))
     # Messages are not always imported in the order of their failures.
     counts = [DeadLetterCount(*(*row[:-2], min(row[-2:]), max(row[-2:]))) for row in rows]
     return sorted(counts, key=lambda group: (-group.count, group.destination, group.cause, group.category))
@@ -201,9 +190,7 @@ def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> l
 def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: int = 50) -> Page[AuditEntry]:
     """Return a page of matching audit entries, newest first. Paginates like :func:`search_deliveries`."""
     prefer_index_scans(tx)
-    rows = tx.rows(
-        *compile_statement(tx, audit_statement(tx, filters, _parse_audit_cursor(after), _check_limit(limit)))
-    )
+    rows = fetch(tx, audit_statement(tx, filters, _parse_audit_cursor(after), _check_limit(limit)))
     items = [AuditEntry.from_row(row) for row in rows[:limit]]
     return Page(items, str(rows[limit - 1][0]) if len(rows) > limit else None)
 
@@ -212,7 +199,7 @@ def next_audit(tx: Tx, filters: AuditFilter, after: int, limit: int) -> list[Aud
     """Return up to ``limit`` matching audit entries numbered above ``after``, oldest first."""
     prefer_index_scans(tx)
     statement = audit_statement(tx, filters, after, limit, oldest_first=True)
-    return [AuditEntry.from_row(row) for row in tx.rows(*compile_statement(tx, statement))]
+    return [AuditEntry.from_row(row) for row in fetch(tx, statement)]
 
 
 def _check_limit(limit: int) -> int:
@@ -255,7 +242,7 @@ def _parse_dead_cursor(tx: Tx, after: str | None) -> int | None:
     if not _is_number(number):
         raise _invalid_cursor()
     query = sa.select(dead.dead_letter).where(dead.seq == seq, dead.generation == int(number))
-    rows = tx.rows(*compile_statement(tx, query))
+    rows = fetch(tx, query)
     if not rows:
         raise _invalid_cursor()
     return int(rows[0][0])
@@ -354,11 +341,7 @@ def _lookup_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
 def _since_replay_start(tx: Tx, replay_id: str) -> list[Clause]:
     """Restrict the scan to dead letters created since a replay started. Older ones cannot come from that replay."""
     dead, replay = dead_letter.c, redrive.c
-    rows = tx.rows(
-        *compile_statement(
-            tx, sa.select(replay.started_at).where(replay.redrive_id == replay_id, replay.started_at.is_not(None))
-        )
-    )
+    rows = fetch(tx, sa.select(replay.started_at).where(replay.redrive_id == replay_id, replay.started_at.is_not(None)))
     started_at = rows[0][0] if rows else MAX_SEQ
     return time_range_clauses(dead.dead_letter, *keys_between(tx, dead.dead_letter, dead.died_at, started_at, None))
 
@@ -401,7 +384,7 @@ def known_seqs(tx: Tx, deliveries: Sequence[str]) -> dict[str, int | None]:
     raw_ids, by_id = list(text_by_id), dict[bytes, int]()
     for start in range(0, len(raw_ids), MAX_PAGE):
         in_batch = identity.c.delivery_id.in_(raw_ids[start : start + MAX_PAGE])
-        rows = tx.rows(*compile_statement(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(in_batch)))
+        rows = fetch(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(in_batch))
         by_id.update((bytes(raw_id), seq) for raw_id, seq in rows)
     return {text: by_id.get(raw_id) for raw_id, text in text_by_id.items()}
 
@@ -524,21 +507,8 @@ def audit_statement(
     clauses += time_range_clauses(entry.audit, *keys_between(tx, entry.audit, entry.at, filters.since, filters.until))
     if edge is not None:
         clauses.append(entry.audit > edge if oldest_first else entry.audit < edge)
-    columns = (
-        entry.audit,
-        entry.at,
-        entry.actor,
-        entry.role,
-        entry.source,
-        entry.action,
-        entry.target,
-        entry.reason,
-        entry.before,
-        entry.after,
-        entry.digest,
-    )
     order = entry.audit.asc() if oldest_first else entry.audit.desc()
-    return sa.select(*columns).where(*clauses).order_by(order).limit(limit if oldest_first else limit + 1)
+    return sa.select(audit).where(*clauses).order_by(order).limit(limit if oldest_first else limit + 1)
 
 
 def _audit_targets(tx: Tx, name: str) -> list[str]:
@@ -546,7 +516,7 @@ def _audit_targets(tx: Tx, name: str) -> list[str]:
     if is_id(name):
         return [name, f"{GateKind.DESTINATION.label} {name}"] if name.startswith("dst_") else [name]
     id_query = sa.select(destination.c.destination_id).where(destination.c.name == name)
-    names = [name, *(row[0] for row in tx.rows(*compile_statement(tx, id_query)))]
+    names = [name, *(row[0] for row in fetch(tx, id_query))]
     kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]
     return [*names, *(f"{kind} {candidate}" for candidate in names for kind in kinds)]
 

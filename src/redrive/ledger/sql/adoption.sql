@@ -8,6 +8,10 @@ UPDATE {schema}.ledger SET environment = $2::text WHERE environment = $1::text
 -- The entry number and previous value of each change of the environment.
 SELECT audit, before FROM {schema}.audit WHERE target = 'ledger' AND action IN ('ledger.adopted', 'ledger.renamed')
 
+-- name: adoption_heartbeats
+-- Rows of guards.WorkerHeartbeat. The ledger may not be migrated yet, so every release has these columns. $1 since
+SELECT seen_at, name, host, pid FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
+
 -- name: adoption_counts
 -- The records that can still act. $1 LIKE pattern of a removed destination's name
 SELECT 'deliveries', count(*) FROM {schema}.delivery_state WHERE disposition <= 1
@@ -84,9 +88,6 @@ WHERE batch = $1::bigint
 
 -- name: adoption_clear_alerts
 DELETE FROM {schema}.alert_group
-
--- name: adoption_clear_failures
-DELETE FROM {schema}.failure_snapshot
 
 -- name: adoption_stop_workers
 -- $1 now

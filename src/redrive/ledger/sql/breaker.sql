@@ -128,10 +128,6 @@ SELECT name, handler FROM (
   FROM {schema}.gate g WHERE g.kind = 2 AND g.breaker > 0 AND g.breaker + 0 = 2 AND g.breaker_since <= $1::bigint
 ) AS probes WHERE handler LIKE 'http/%'
 
--- name: breaker_probe_ready (sqlite)
--- Move a chosen probe to the ready queue, which it may not have reached yet. ?1 seq
-UPDATE delivery_state SET stage = 0 WHERE seq = ?1 AND stage = 1
-
 -- name: breakers_failing
 -- Tenants' destinations with recent failures and a closed breaker, and their evidence. $1 earliest window start
 SELECT w.destination, w.evidence FROM {schema}.breaker_window w

@@ -93,13 +93,13 @@ SELECT e.event_id FROM {id_offsets}
 CROSS JOIN LATERAL (SELECT e.event_id FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16) OFFSET 0) e
 
 -- name: tenants_with_deliveries
--- Every tenant that has a delivery, by loose index scan.
+-- The first tenants that have a delivery, by loose index scan. $1 limit
 WITH RECURSIVE t (name) AS (
   SELECT min(tenant) FROM {schema}.delivery
   UNION ALL
   SELECT (SELECT min(x.tenant) FROM {schema}.delivery x WHERE x.tenant > t.name) FROM t WHERE t.name IS NOT NULL
 )
-SELECT name FROM t WHERE name IS NOT NULL
+SELECT name FROM t WHERE name IS NOT NULL LIMIT $1::bigint
 
 -- name: counted_handlers
 -- The handlers that have ever run.

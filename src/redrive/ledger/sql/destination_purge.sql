@@ -12,9 +12,6 @@ DELETE FROM {schema}.managed_endpoint WHERE destination_id = $1::text
 -- name: purge_receiver_duplicates
 DELETE FROM {schema}.receiver_duplicate WHERE destination = $1::text
 
--- name: purge_breaker_window
-DELETE FROM {schema}.breaker_window WHERE destination = $1::text
-
 -- name: purge_work_counters
 -- The table has rows for at most 100 destinations.
 DELETE FROM {schema}.work_counter WHERE destination = $1::text

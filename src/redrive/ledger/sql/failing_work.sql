@@ -59,15 +59,6 @@ DELETE FROM {schema}.failing_work WHERE tenant = $1::text
 -- name: failing_work_clear
 DELETE FROM {schema}.failing_work
 
--- name: failing_work_ledger_tenants
--- The first tenants that have deliveries. $1 limit
-WITH RECURSIVE found (tenant) AS (
-  SELECT min(tenant) FROM {schema}.delivery
-  UNION ALL
-  SELECT (SELECT min(d.tenant) FROM {schema}.delivery d WHERE d.tenant > f.tenant) FROM found f WHERE f.tenant IS NOT NULL
-)
-SELECT tenant FROM found WHERE tenant IS NOT NULL LIMIT $1::bigint
-
 -- name: failing_work_tenant_handlers
 -- The handlers with a backlog among a tenant's newest deliveries, and a seq of each.
 -- $1 destination $2 tenant $3 deliveries to examine $4 smallest backlog

@@ -325,11 +325,6 @@ SELECT DISTINCT n.handler FROM (
 WHERE (SELECT a.ended_at FROM delivery_state s JOIN attempt a ON a.seq = s.seq AND a.fence = s.fence
        WHERE s.seq = n.seq AND s.disposition IN (2, 3)) BETWEEN ?4 AND ?5
 
--- name: failures_versions
--- The running workers that report an application version, newest first. $1 seen since $2 cap
-SELECT worker, app_version, routes FROM {schema}.worker
-WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND app_version IS NOT NULL ORDER BY worker DESC LIMIT $2::bigint
-
 -- name: failures_worker_version
 -- $1 worker
 SELECT app_version FROM {schema}.worker WHERE worker = $1::integer

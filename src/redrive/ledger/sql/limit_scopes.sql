@@ -87,10 +87,6 @@ SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = 
   ELSE EXISTS (SELECT 1 FROM {schema}.destination WHERE credential = $2::text)
 END
 
--- name: destination_has_deliveries
--- $1 a job destination's name, or a webhook destination's ID
-SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
-
 -- name: limit_scope_name_in_use
 -- Whether a delivery or destination has this job destination, tenant or credential scope. $1 kind $2 name
 SELECT CASE $1::smallint
@@ -100,9 +96,9 @@ SELECT CASE $1::smallint
   ELSE EXISTS (SELECT 1 FROM {schema}.destination WHERE credential = $2::text)
 END
 
--- name: tenant_has_deliveries
+-- name: tenant_has_delivery
 -- $1 tenant
-SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text)
+SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text LIMIT 1
 
 -- name: limit_scope_names (postgres)
 -- Known scope names of one kind, including at most 10,000 taken from deliveries. $1 kind

@@ -26,12 +26,12 @@ WHERE g.kind = $1::smallint AND g.name = $2::text AND p.pause = g.pause
 
 -- name: pause_of
 -- A scope's pause history, newest first, as pauses.view. $1 kind $2 name $3 limit
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause WHERE kind = $1::smallint AND name = $2::text ORDER BY pause DESC LIMIT $3::bigint
 
 -- name: pause_list
 -- The pauses that have not been ended, as pauses.view. Some may have expired.
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause WHERE swept_at IS NULL AND ended_at IS NULL ORDER BY pause
 
 -- name: pause_stops_age
@@ -40,25 +40,25 @@ SELECT EXISTS (SELECT 1 FROM {schema}.pause WHERE swept_at IS NULL AND stops_age
 
 -- name: pauses_stopping_age
 -- The pauses of pause_stops_age, as pauses.view.
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause WHERE swept_at IS NULL AND stops_age = 1 ORDER BY pause
 
 -- name: pauses_stopping_age_named
 -- Like pauses_stopping_age, for the scopes of any kind with these names. $1 JSON object whose keys are the names
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause
 WHERE swept_at IS NULL AND stops_age = 1 AND kind IN (0, 1, 2, 3, 4) AND name IN (SELECT key FROM json_each($1::text::json))
 
 -- name: pause_next
 -- Lock the first unlocked pause that is over but not fully processed, as pauses.view. $1 now
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause WHERE swept_at IS NULL AND coalesce(ended_at, until_at) <= $1::bigint
 ORDER BY pause LIMIT 1
 FOR UPDATE SKIP LOCKED
 
 -- name: pause_lock
 -- Lock an ended pause that still has deadlines to extend, as pauses.view. $1 pause
-SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+SELECT {pause_columns}
 FROM {schema}.pause WHERE pause = $1::bigint AND swept_at IS NULL AND ended_at IS NOT NULL
 FOR UPDATE
 

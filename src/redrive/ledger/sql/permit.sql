@@ -20,9 +20,9 @@ FROM (
     ELSE CASE WHEN d.handler = 'webhook' THEN char(30) || d.destination END END
 )
 
--- name: limit_scope_spend (sqlite)
--- Consume rate limit tokens. ?1 gate ?2 tat_ns
-UPDATE gate SET tat_ns = ?2 WHERE gate = ?1
+-- name: limit_scope_spend
+-- Consume tokens of a locked rate limit. $1 gate $2 the time at which its bucket is full again, in nanoseconds
+UPDATE {schema}.gate SET tat_ns = $2::bigint WHERE gate = $1::bigint
 
 -- name: limit_scope_set_waiters (sqlite)
 -- ?1 gate ?2 waiters

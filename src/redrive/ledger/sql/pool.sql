@@ -50,11 +50,6 @@ DELETE FROM {schema}.job_options WHERE seq = ANY ($1::text::bigint[])
 -- name: worker_set_pools
 UPDATE {schema}.worker SET pools = $2::text WHERE worker = $1::integer
 
--- name: worker_pools
--- The routes and pools of live workers. $1 seen since $2 limit
-SELECT routes, pools FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
-ORDER BY worker DESC LIMIT $2::bigint
-
 -- name: pool_waiting_routes (postgres)
 -- The routes with waiting deliveries that are not held, by loose index scan, as pools.WaitingRoute. $1 now $2 limit
 WITH RECURSIVE r (route, seq, priority) AS (

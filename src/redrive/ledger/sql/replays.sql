@@ -23,21 +23,13 @@ WHERE redrive = $1::bigint AND state = 'freezing'
 -- name: replay_list
 -- Replays, newest first, excluding incomplete plans (no digest).
 -- $1 redrive_id, or null for all $2 below this number $3 limit
-SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
-       canary, halt_percent, rate, interval_ns, second_person, approver, approved_at, approved_why, started_at, pace,
-       pace_ns, full_ns, reached, released, skipped, delivered, failed, said_at, said_by, said_why, ended_at,
-       from_released, from_delivered, from_failed
-FROM {schema}.redrive
+SELECT {replay_columns} FROM {schema}.redrive
 WHERE ($1::text IS NULL OR redrive_id = $1::text) AND redrive < $2::bigint AND digest <> ''
 ORDER BY redrive DESC LIMIT $3::bigint
 
 -- name: replay_lock
 -- One replay, locked until the transaction ends. $1 redrive_id
-SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
-       canary, halt_percent, rate, interval_ns, second_person, approver, approved_at, approved_why, started_at, pace,
-       pace_ns, full_ns, reached, released, skipped, delivered, failed, said_at, said_by, said_why, ended_at,
-       from_released, from_delivered, from_failed
-FROM {schema}.redrive
+SELECT {replay_columns} FROM {schema}.redrive
 WHERE redrive_id = $1::text AND digest <> ''
 FOR UPDATE
 

@@ -10,10 +10,6 @@ SELECT value, omitted FROM {schema}.job_result WHERE seq = $1::bigint
 -- name: result_exists
 SELECT 1 FROM {schema}.job_result WHERE seq = $1::bigint
 
--- name: job_state
--- Read without a lock, for polling. $1 seq
-SELECT disposition FROM {schema}.delivery_state WHERE seq = $1::bigint
-
 -- name: result_replacement
 -- The ID of the job that replaced a job. $1 seq
 SELECT substr({transition_code}, length('replaced:') + 1) FROM {schema}.transition

@@ -3,9 +3,6 @@
 -- name: sandbox_set_created_at
 UPDATE {schema}.ledger SET created_at = $1::bigint
 
--- name: sandbox_set_clock (sqlite)
-UPDATE ledger_time SET now = ?
-
 -- name: sandbox_empty (postgres)
 -- DELETE is much faster than TRUNCATE on small tables. The triggers that forbid it can be disabled by their owner.
 DO $$

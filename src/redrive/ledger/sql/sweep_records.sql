@@ -15,10 +15,6 @@ INSERT INTO {schema}.sweep_policy_time AS t (policy, event, at) VALUES ($1::text
 ON CONFLICT (policy, event) DO UPDATE SET at = t.at
 RETURNING at
 
--- name: batch_rate_spend
--- Charge a batch to a locked limit. $1 gate $2 the time at which its bucket is full again, in nanoseconds
-UPDATE {schema}.gate SET tat_ns = $2::bigint WHERE gate = $1::bigint
-
 -- name: sweep_outcomes
 -- A row for each problem, and for each outcome without one.
 SELECT o.policy, o.due_at, o.first_due_at, o.reviewed_at, p.cause, p.summary, p.since_at, p.sweep, p.delivery

@@ -51,36 +51,21 @@ UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE w
 -- Mark a worker that could not report its own shutdown as stopped. $1 name $2 now
 UPDATE {schema}.worker SET stopped_at = $2::bigint WHERE name = $1::text AND stopped_at IS NULL
 
--- name: worker_live
-SELECT routes FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
-
 -- name: workers_versioned
 -- Whether any worker has reported an application version.
 SELECT EXISTS (SELECT 1 FROM {schema}.worker WHERE app_version IS NOT NULL)
 
 -- name: workers_seen
--- Workers with a recent heartbeat that have not stopped, newest first. $1 since $2 limit
-SELECT name, host, pid, version, routes, started_at, seen_at FROM {schema}.worker
-WHERE stopped_at IS NULL AND seen_at >= $1::bigint
-ORDER BY worker DESC LIMIT $2::bigint
+-- Workers that have not stopped, newest first, as workers.StoredWorker. $1 earliest heartbeat
+SELECT worker, name, host, pid, version, routes, started_at, seen_at, app_version, slots, webhook_slots, pools
+FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
+ORDER BY worker DESC
 
--- name: workers_list
--- Workers that have not stopped, newest first, with their lease counts. $1 seen since $2 limit
-WITH held (worker, leases) AS MATERIALIZED (
-  SELECT leased_by, count(*) FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
-  WHERE {is_leased}
-  GROUP BY leased_by
-)
-SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
-       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
-       w.webhook_slots, w.pools
-FROM {schema}.worker w
-WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint
-ORDER BY w.worker DESC LIMIT $2::bigint
-
--- name: workers_running
--- The host and PID of workers that have not reported a shutdown. $1 seen since
-SELECT host, pid FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
+-- name: worker_leases
+-- Each worker's number of leases.
+SELECT leased_by, count(*) FROM {schema}.delivery_state s /* INDEXED BY delivery_state_leased */
+WHERE {is_leased}
+GROUP BY leased_by
 
 -- name: envelopes
 -- Unfinished deliveries by handler, envelope version and policy version: waiting, held and leased counts and the oldest

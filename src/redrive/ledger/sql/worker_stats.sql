@@ -39,16 +39,6 @@ SELECT coalesce(sum(slots * greatest(0, least(ended, $2::bigint) - greatest(star
   FROM {schema}.worker WHERE seen_at >= $1::bigint
 ) AS w
 
--- name: stats_fleet
--- The routes and slot count of each live worker. $1 seen since $2 cap
-SELECT routes, slots FROM {schema}.worker
-WHERE stopped_at IS NULL AND seen_at >= $1::bigint ORDER BY worker DESC LIMIT $2::bigint
-
--- name: stats_webhook_slots
--- The regular and webhook slots of each live worker that sends webhooks. $1 seen since $2 cap $3 route pattern
-SELECT slots, webhook_slots FROM {schema}.worker
-WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND routes LIKE $3::text ORDER BY worker DESC LIMIT $2::bigint
-
 -- name: stats_tenants
 -- Each tenant's attempt count, and total and maximum queue wait time. $1 since
 SELECT tenant, sum(served)::bigint, sum(dwell)::bigint, max(dwell_max) FROM {schema}.tenant_minute

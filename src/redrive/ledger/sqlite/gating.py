@@ -154,7 +154,7 @@ class ClaimLimits:
             if gate.breaker == Breaker.OPEN and (rows := self._tx.rows(sql("breaker_probe_chosen"), params)):
                 seq, probe_route, probe_flow = rows[0]
                 if (probe_route, probe_flow) == (route, flow):
-                    self._tx.run(sql("breaker_probe_ready"), (seq,))
+                    self._tx.run(sql("state_make_ready"), (seq,))
                     return [seq]
                 self._tx.run(sql("breaker_probe_await"), params)
                 self._mark_exhausted(gate, 0)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import json
 import os
 import sqlite3
 import weakref
@@ -18,7 +17,6 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import (
-    LIVE_US,
     ClaimResult,
     Granted,
     HandlerDefaults,
@@ -58,7 +56,6 @@ from redrive.ledger.tables.location import check_location
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx
-from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
 from redrive.process.fork import FORK_LOCK
 
@@ -176,11 +173,11 @@ class SqliteLedger:
     async def submit_in_async[R](self, connection: Any, order: WriteRequest[R]) -> R:
         return await self.run_in_async(connection, _write_operation(order, {}))
 
-    def submit_own[R](self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own[R](self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction."""
         return _write_operation(order, {})(tx, now)
 
-    def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
+    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         """Enqueue deliveries that redrive itself generated, independently and ignoring queue depth limits."""
         return enqueue.accept(tx, now, enqueue.with_stored_ids(tx, items), path=ENGINES_PATH, producer=ENGINES_PATH)
 
@@ -353,7 +350,7 @@ class SqliteLedger:
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
         """Extend leases synchronously, for the heartbeat thread."""
-        operation = partial(_extend_operation, worker, leases, lease_us)
+        operation = partial(reservations.extend, worker=worker, leases=leases, lease_us=lease_us)
         return RenewalResult(self.transact_sync(operation, "extend"))
 
     async def reap(
@@ -369,14 +366,7 @@ class SqliteLedger:
         period before their leases count as lost.
         """
         own_routes = frozenset(routes)
-
-        def operation(tx: RawTx, now: int) -> ReapResult:
-            known_routes = set(own_routes)
-            for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
-                known_routes.update((handler, version) for handler, version in json.loads(text))
-            return reaper.reap(tx, now, limit, u, frozenset(known_routes), lost_by)
-
-        return await self.writer.run(operation, "reap")
+        return await self.writer.run(lambda tx, now: reaper.reap(tx, now, limit, u, own_routes, lost_by), "reap")
 
     async def overdue(self) -> bool:
         """Return whether any lease or delivery has expired. This only reads, so idle workers can poll it cheaply."""
@@ -431,19 +421,14 @@ class SqliteLedger:
         return self.clock.advance_to(tx.rows(sql("clock_read"))[0][0])
 
     async def policy(self, version: int) -> ResolvedPolicy:
-        cached_policy = policies.get_cached(version)
-        return (
-            cached_policy
-            if cached_policy is not None
-            else await self.read(lambda tx: policies.load_policy(tx, version))
-        )
+        return policies.get_cached(version) or await self.read(lambda tx: policies.load_policy(tx, version))
 
     # SQLite-specific maintenance.
 
     def check_structure(self) -> list[str]:
         return self.read_sync(find_corruption)
 
-    def repair_clock[T](self, operation: Callable[[AnyTx, int, int], T]) -> T:
+    def repair_clock[T](self, operation: Callable[[Tx, int, int], T]) -> T:
         """Run a clock repair with both ledger time and host time, and reset the cached clock if time moved back."""
         old_time = 0
 
@@ -461,10 +446,6 @@ class SqliteLedger:
         if self.read_sync(lambda tx: tx.rows(sql("clock_read"))[0][0]) < old_time:
             self.clock.reset()  # a reader may have observed the old time before the commit
         return result
-
-
-def _extend_operation(worker: int, leases: Sequence[tuple[int, ...]], lease_us: int, tx: RawTx, now: int) -> set[int]:
-    return reservations.extend(tx, now, worker, leases, lease_us)
 
 
 def _write_operation[R](request: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:

@@ -127,6 +127,14 @@ def script(
     return "".join([*parts, "COMMIT;\n"])
 
 
+def drop(conn: sqlite3.Connection, path: Path) -> None:
+    """Drop the tables of the ledger's schema version. Any others belong to the application."""
+    own_names = names(read_schema_version(conn, path))
+    for kind, name in conn.execute(sql("schema_names")).fetchall():
+        if kind == "table" and name in own_names:
+            conn.execute(sql("table_drop").format(table=name))
+
+
 def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> PendingMigrations:
     """Return the pending migrations. Raise as :func:`check` does if the file is not a ledger or is too new."""
     _require_ledger(conn, path, read_schema_version(conn, path))

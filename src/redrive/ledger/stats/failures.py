@@ -9,7 +9,6 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, Literal, NamedTuple
 
 from redrive.domain.identity import compute_share_id, to_text
-from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import load
@@ -102,14 +101,6 @@ class Success(NamedTuple):
     destination: str
     tenant: str | None
     at: int
-
-
-class VersionedWorker(NamedTuple):
-    """A running worker that reports its application version."""
-
-    number: int
-    version: str
-    handlers: frozenset[str]
 
 
 def share_range(tenant: str | None) -> tuple[int, int]:
@@ -229,14 +220,6 @@ def handlers_succeeding_near(
 def types_succeeding(tx: Tx, destination: str, seq: int, after: int) -> set[str]:
     """Return the event types that succeeded after a time, among a destination's last deliveries up to ``seq``."""
     return {row[0] for row in tx.rows(sql("failures_succeeding_types"), (destination, seq, _TYPE_SAMPLE, after))}
-
-
-def versioned_workers(tx: Tx, now: int) -> list[VersionedWorker]:
-    """Return the running workers that report an application version, newest first."""
-    return [
-        VersionedWorker(number, version, frozenset(handler for handler, _ in json.loads(routes)))
-        for number, version, routes in tx.rows(sql("failures_versions"), (now - LIVE_US, load.MAX_WORKERS))
-    ]
 
 
 def worker_version(tx: Tx, worker: int) -> str | None:

@@ -17,9 +17,10 @@ from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats import backlog
-from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS, WINDOW_US
+from redrive.ledger.stats.load import MAX_ROUTES, WINDOW_US
 from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables.stuck import read_reports
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 
 
@@ -122,7 +123,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     served = sum(stats.served for stats in tenants)
     total_wait_us = sum(stats.dwell_us * stats.served for stats in tenants)
     claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("stats_work"), (since,))[0]
-    worker_slots = [slots for _, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))]
+    worker_slots = [worker.slots for worker in live_workers(tx, now)]
     capacity_us = tx.rows(sql("stats_slots"), (since, now, now - LIVE_US))[0][0]
     running_us = sum(now - max(since, attempt.started_at) for attempt in read_reports(tx, now))
     return FleetStatistics(

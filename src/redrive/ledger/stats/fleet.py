@@ -1,6 +1,5 @@
 """Queries for scaling and deployment: due work, running workers, and the payload versions still in use."""
 
-import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final
@@ -13,6 +12,7 @@ from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, 
 from redrive.ledger.stats import duties, startable, throttled
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.tables import pools
+from redrive.ledger.tables.workers import live_workers, workers_seen_since
 from redrive.ledger.tx import Tx
 
 DUE_CAP: Final = throttled.MAX_DUE
@@ -171,26 +171,25 @@ def list_workers(tx: Tx, now: int, *, include_stale: bool = False) -> tuple[List
     prefer_index_scans(tx)
     now = ledger_now(tx, now)
     since = now - (LOST_WORKER_LISTED_US if include_stale else LIVE_US)
+    lease_counts: dict[int, int] = dict(tx.rows(sql("worker_leases")))
     return tuple(
         ListedWorker(
-            name,
-            host,
-            pid,
-            version,
-            _parse_routes(routes_json),
-            started_at,
-            seen_at,
-            leases,
-            stale=seen_at < now - LIVE_US,
-            silent=seen_at < now - SILENT_US,
-            app_version=app_version,
-            slots=slots[0],
-            webhook_slots=slots[1],
-            pools=pools.parse_worker_pools(selected),
+            worker.name,
+            worker.host,
+            worker.pid,
+            worker.version,
+            worker.routes,
+            worker.started_at,
+            worker.seen_at,
+            leases=lease_counts.get(worker.number, 0),
+            stale=worker.seen_at < now - LIVE_US,
+            silent=worker.seen_at < now - SILENT_US,
+            app_version=worker.app_version,
+            slots=worker.slots,
+            webhook_slots=worker.webhook_slots,
+            pools=pools.parse_worker_pools(worker.pools_json),
         )
-        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, *slots, selected in (
-            tx.rows(sql("workers_list"), (since, ALL_ROWS))
-        )
+        for worker in workers_seen_since(tx, since)
     )
 
 
@@ -204,9 +203,9 @@ def count_by_envelope(tx: Tx, now: int) -> Envelopes:
     prefer_index_scans(tx)
     now = ledger_now(tx, now)
     worker_versions: dict[Route, list[str]] = {}
-    for _, _, _, version, routes_json, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, ALL_ROWS)):
-        for route in _parse_routes(routes_json):
-            worker_versions.setdefault(route, []).append(version)
+    for worker in live_workers(tx, now):
+        for route in worker.routes:
+            worker_versions.setdefault(route, []).append(worker.version)
     rows = tx.rows(sql("envelopes"), (ENVELOPE_CAP + 1, _MAX_ROUTES + 1))
     waiting: dict[Route, int] = {}
     for handler, envelope, _, count, *_ in rows:
@@ -256,7 +255,3 @@ def _envelope_view(
 def _worker_summary(versions: Iterable[str]) -> tuple[int, tuple[str, ...]]:
     version_list = list(versions)
     return len(version_list), tuple(sort_versions(set(version_list)))
-
-
-def _parse_routes(text: str) -> tuple[Route, ...]:
-    return tuple((handler, envelope) for handler, envelope in json.loads(text))

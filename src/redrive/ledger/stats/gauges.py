@@ -7,7 +7,6 @@ from redrive.domain import fairness
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.pools import handler_names
-from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.domain.schedule import MAX_WAIT
 from redrive.domain.units import MINUTE
@@ -18,8 +17,8 @@ from redrive.ledger.stats import fleet, throttled
 from redrive.ledger.stats.backlog import unusable_destinations
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.fleet import DueView
-from redrive.ledger.stats.load import MAX_WORKERS
 from redrive.ledger.tables import pools, schedules, stuck
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx, int_array
 
 COUNT_CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
@@ -92,7 +91,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     for pause in active_pauses:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
-    worker_slots = tuple(slots for _, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS)))
+    worker_slots = tuple(worker.slots for worker in live_workers(tx, now))
     live, created, deaths = tx.rows(sql("metrics_live"), (cap,))[0]
     snapshot = Gauges(
         now_at=now,

@@ -17,7 +17,6 @@ from redrive.domain.fairness import Bottleneck
 from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_share_id
 from redrive.domain.limits import Gate, GateKind, Rate
-from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import limit_scopes
@@ -28,6 +27,7 @@ from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import shared_result, with_cached_reads
 from redrive.ledger.stats.throttled import free_capacities, scan_due
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx
 
 WINDOW_US: Final = 300_000_000
@@ -43,7 +43,6 @@ _FINISHED_SAMPLE_SIZE: Final = 2_000
 _MAX_OVERESTIMATE: Final = 4
 """Factor by which estimated throughput may exceed the throughput that the running attempts suggest."""
 MAX_ROUTES: Final = ALL_ROWS
-MAX_WORKERS: Final = ALL_ROWS
 _MEASURED_KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
 
 
@@ -222,8 +221,9 @@ def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup 
 
 def webhook_slots(tx: Tx, now: int) -> list[int]:
     """Return the number of webhooks that each live worker can send at once, or nothing if all use regular slots."""
-    workers = tx.rows(sql("stats_webhook_slots"), (now - LIVE_US, MAX_WORKERS, f'%"{WEBHOOK}"%'))
-    return [separate or regular for regular, separate in workers] if any(row[1] for row in workers) else []
+    workers = [worker for worker in live_workers(tx, now) if WEBHOOK in worker.handlers]
+    has_separate_slots = any(worker.webhook_slots for worker in workers)
+    return [worker.webhook_slots or worker.slots for worker in workers] if has_separate_slots else []
 
 
 class LoadMeter:
@@ -235,10 +235,7 @@ class LoadMeter:
         self._limits: dict[Gate, LimitView | None] = {}
         prefer_index_scans(tx)
         # The handler names and the number of slots of each live worker.
-        self.fleet = [
-            ({handler for handler, _ in json.loads(routes)}, slots)
-            for routes, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))
-        ]
+        self.fleet = [(worker.handlers, worker.slots) for worker in live_workers(tx, now)]
         since = now - WINDOW_US
         *_, attempts, busy_us = tx.rows(sql("stats_work"), (since - since % MINUTE,))[0]
         self.attempt_us = busy_us / attempts if attempts else None
@@ -452,5 +449,5 @@ def _is_measured(scope: Gate) -> bool:
 
 def has_cleanup_worker(ledger: Ledger) -> bool:
     """Return whether a live worker has cleanup policies. Blocks."""
-    workers = ledger.peek_sync(lambda tx: tx.rows(sql("stats_fleet"), (ledger.estimate() - LIVE_US, MAX_WORKERS)))
-    return any(handler == CLEANUP for routes, _ in workers for handler, _ in json.loads(routes))
+    workers = ledger.peek_sync(lambda tx: live_workers(tx, ledger.estimate()))
+    return any(CLEANUP in worker.handlers for worker in workers)

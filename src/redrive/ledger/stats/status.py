@@ -1,6 +1,5 @@
 """The ledger summary for ``redrive status``. Indexes and capped counts keep it cheap at any size."""
 
-import json
 import time
 from collections import Counter
 from dataclasses import dataclass, field
@@ -10,7 +9,6 @@ from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
-from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import limit_scopes, pauses
 from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import NONE, Count, DisabledDestination, PauseView, Record, UnclaimedWork, WorkerView
@@ -18,6 +16,7 @@ from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.load import Load, overloads
 from redrive.ledger.tables import pools, stuck
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx, int_array
 lazy from redrive.ledger.sqlite.connect import wal_defect
 
@@ -130,18 +129,12 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         duplicates=Count(duplicates, repeat_rows > COUNT_CAP),
         conflicts=Count(conflicts, repeat_rows > COUNT_CAP),
         receiver_duplicates=tx.rows(sql("receiver_duplicates_total"))[0][0],
-        wal_defect=_wal_defect(tx),
+        wal_defect=wal_defect() if tx.dialect == "sqlite" else None,
         overloads=overloads(tx, now, due),
         closed=tuple(blocked_scopes[:_MAX_BLOCKED]),
         closed_total=len(blocked_scopes),
         stuck_handlers=stuck.by_handler(tx, now),
     )
-
-
-def _wal_defect(tx: Tx) -> str | None:
-    if tx.dialect != "sqlite":
-        return None
-    return wal_defect()
 
 
 def _capped(count: int) -> Count:
@@ -150,18 +143,8 @@ def _capped(count: int) -> Count:
 
 def _live_workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
     return tuple(
-        WorkerView(
-            name,
-            host,
-            pid,
-            version,
-            tuple((handler, envelope) for handler, envelope in json.loads(routes)),
-            started_at,
-            seen_at,
-        )
-        for name, host, pid, version, routes, started_at, seen_at in tx.rows(
-            sql("workers_seen"), (now - LIVE_US, ALL_ROWS)
-        )
+        WorkerView(row.name, row.host, row.pid, row.version, row.routes, row.started_at, row.seen_at)
+        for row in live_workers(tx, now)
     )
 
 

@@ -18,8 +18,8 @@ from redrive.domain.pools import (
     serves,
     time_in_django_key,
 )
-from redrive.domain.ports import LIVE_US
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.tx import Tx, int_array
 
 
@@ -126,9 +126,8 @@ class Coverage:
     """The handlers and pools that live workers run."""
 
     def __init__(self, tx: Tx, now: int) -> None:
-        self._workers = [
-            _WorkerSelection.parse(*row) for row in set(tx.rows(sql("worker_pools"), (now - LIVE_US, ALL_ROWS)))
-        ]
+        selections = {(worker.routes_json, worker.pools_json) for worker in live_workers(tx, now)}
+        self._workers = [_WorkerSelection.parse(*selection) for selection in selections]
 
     @property
     def has_workers(self) -> bool:

@@ -3,7 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Any, Final, NamedTuple, Self
 
 from redrive.domain.delivery import DeadLetterCause, Disposition
@@ -70,47 +70,18 @@ class ReplayView(Record):
 
     @classmethod
     def from_row(cls, row: Row) -> Self:
-        """Build the record from a row of the ``replay_list`` statement."""
-        (number, text_id, state, created_at, expires_at, author, reason, selection, preview_json, digest, *columns) = (
-            row
+        """Build the record from the fragment ``replay_columns``, whose last three are ``resumed_from``."""
+        names = (field.name for field in fields(cls))
+        values: dict[str, Any] = dict(zip(names, (*row[:-3], tuple(row[-3:])), strict=True))
+        values.update(
+            state=ReplayState(values["state"]),
+            selection=_load_selection(values["selection"]),
+            shown=json.loads(values["shown"]),
+            rate=Rate.parse(values["rate"]),
+            needs_approval=bool(values["needs_approval"]),
+            pace=Rate.parse(values["pace"]),
         )
-        (selected, attempts, canary, halt_percent, rate, _, needs_approval, approver, *columns) = columns
-        (approved_at, approved_why, started_at, pace, _, full_ns, reached, *columns) = columns
-        released, skipped, delivered, failed, decided_at, decided_by, decided_why, ended_at, *resumed_from = columns
-        return cls(
-            number=number,
-            id=text_id,
-            state=ReplayState(state),
-            created_at=created_at,
-            expires_at=expires_at,
-            author=author,
-            reason=reason,
-            selection=_load_selection(selection),
-            shown=json.loads(preview_json),
-            digest=digest,
-            selected=selected,
-            attempts=attempts,
-            canary=canary,
-            halt_percent=halt_percent,
-            rate=Rate.parse(rate),
-            needs_approval=bool(needs_approval),
-            approver=approver,
-            approved_at=approved_at,
-            approved_why=approved_why,
-            started_at=started_at,
-            pace=Rate.parse(pace),
-            full_ns=full_ns,
-            reached=reached,
-            released=released,
-            skipped=skipped,
-            delivered=delivered,
-            failed=failed,
-            decided_at=decided_at,
-            decided_by=decided_by,
-            decided_why=decided_why,
-            ended_at=ended_at,
-            resumed_from=(resumed_from[0], resumed_from[1], resumed_from[2]),
-        )
+        return cls(**values)
 
     @property
     def progress(self) -> ReplayProgress:
@@ -170,12 +141,12 @@ class ReplayView(Record):
 
     def as_dict(self) -> dict[str, Any]:
         """Return the replay as a JSON-serializable dictionary, without internal bookkeeping fields."""
-        fields = Record.as_dict(self)
+        document = Record.as_dict(self)
         for name in ("number", "full_ns", "reached", "resumed_from"):
-            del fields[name]
+            del document[name]
         progress = self.progress
         return {
-            **fields,
+            **document,
             "state": self.state.value,
             "rate": str(self.rate),
             "pace": str(self.pace),

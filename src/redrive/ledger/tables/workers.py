@@ -4,12 +4,50 @@ import json
 import os
 import socket
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 import redrive
-from redrive.domain.ports import HandlerDefaults, Unregistered, WorkerId
+from redrive.domain.ports import LIVE_US, HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import handlers, idempotent_handlers
 from redrive.ledger.tx import Tx
+
+
+class StoredWorker(NamedTuple):
+    """A row of the ``worker`` table."""
+
+    number: int
+    name: str
+    host: str
+    pid: int
+    version: str
+    routes_json: str
+    started_at: int
+    seen_at: int
+    app_version: str | None
+    slots: int
+    webhook_slots: int
+    pools_json: str | None
+
+    @property
+    def routes(self) -> tuple[tuple[str, int], ...]:
+        """The (handler, envelope version) pairs that the worker can run."""
+        return tuple((handler, version) for handler, version in json.loads(self.routes_json))
+
+    @property
+    def handlers(self) -> set[str]:
+        """The handlers that the worker can run."""
+        return {handler for handler, _ in self.routes}
+
+
+def live_workers(tx: Tx, now: int) -> list[StoredWorker]:
+    """Return the workers that have a recent heartbeat and have not stopped, newest first."""
+    return workers_seen_since(tx, now - LIVE_US)
+
+
+def workers_seen_since(tx: Tx, since: int) -> list[StoredWorker]:
+    """Return the workers that have a heartbeat since a time and have not stopped, newest first."""
+    return list(map(StoredWorker._make, tx.rows(sql("workers_seen"), (since,))))
 
 
 def register(

@@ -1,6 +1,5 @@
 """The checks that precede a change of a ledger's environment or location. They only read, and accept any format."""
 
-import sys
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -50,8 +49,7 @@ class HeartbeatBaseline(NamedTuple):
 
 
 def _read_heartbeats(tx: Tx, since: int) -> frozenset[WorkerHeartbeat]:
-    rows = tx.rows(sql("workers_seen"), (since, sys.maxsize))
-    return frozenset(WorkerHeartbeat(seen_at, name, host, pid) for name, host, pid, *_, seen_at in rows)
+    return frozenset(map(WorkerHeartbeat._make, tx.rows(sql("adoption_heartbeats"), (since,))))
 
 
 def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, progress: Progress) -> HeartbeatBaseline:

@@ -184,7 +184,7 @@ def reset_health(adoption: Adoption) -> None:
         tx.run(sql("adoption_clear_breaker_windows"))
         tx.run(sql("failing_work_clear"))
         tx.run(sql("adoption_clear_failure_streaks"))
-        tx.run(sql("adoption_clear_failures"))
+        tx.run(sql("failure_snapshot_delete"))
         tx.run(sql("adoption_clear_alerts"))
         tx.run(sql("adoption_clear_queue_stops"))
         tx.run(sql("maintenance_forget"), (ALERT_REVIEW,))

@@ -30,7 +30,7 @@ def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None, *, scans_if_mi
     if celery_seqs and not scans_if_missing:  # with thousands of tenants, the lookups below would scan
         return celery_seqs[:_MAX_CELERY_JOBS]
     keys = candidate_keys(text)
-    names = [name for (name,) in tx.rows(sql("tenants_with_deliveries"))] if tenants is None else tenants
+    names = [name for (name,) in tx.rows(sql("tenants_with_deliveries"), (ALL_ROWS,))] if tenants is None else tenants
     tenant_keys = [(tenant, key) for tenant in names for key in keys]
     event_ids = [raw_id for tenant_key in tenant_keys for raw_id in possible_event_ids(*tenant_key)]
     seqs = celery_seqs + _of_events(tx, event_ids)

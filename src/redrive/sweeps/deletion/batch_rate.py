@@ -61,7 +61,7 @@ class BatchPacer:
                     updates.append((row.number, spend_tokens(row.tat_ns, row.interval_ns, now, 1)))
             if can_yield and self._waited_us + wait_us > TURN_US:
                 return False, wait_us
-            tx.many(sql("batch_rate_spend"), updates)
+            tx.many(sql("limit_scope_spend"), updates)
             return True, wait_us
 
         while (reservation := ledger.transact_sync(reserve, "maintenance")) is None:

@@ -12,7 +12,6 @@ from redrive.domain.identity import to_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.domain.policy import ResolvedPolicy
-from redrive.domain.ports import LIVE_US
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR
@@ -21,9 +20,10 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.queries.ambiguity import find_replay_option
 from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
+from redrive.ledger.stats.load import MAX_ROUTES
 from redrive.ledger.tables import destinations, replay_plans
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.ledger.tables.workers import live_workers
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Row, Tx
 from redrive.tuning.doctor.advice import AdviceTarget, chosen_again, with_advice
@@ -180,19 +180,15 @@ def _find_duplicates(
 
 def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find waiting deliveries whose handler and payload version (``route``) no running worker supports."""
-    live_workers = tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))
-    supported_versions = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
+    workers = live_workers(tx, now)
+    supported_versions = {route for worker in workers for route in worker.routes}
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
         if (handler, version) in supported_versions:
             continue
         waiting_count = tx.rows(sql("route_waiting"), (route, _MAX_WAITING))[0][0]
-        evidence = (
-            "no worker is running" if not live_workers else f"no running worker handles envelope version {version}"
-        )
-        finding = DoctorFinding(
-            Rule.NO_WORKER, evidence, "redrive worker versions" if live_workers else "redrive worker"
-        )
+        evidence = "no worker is running" if not workers else f"no running worker handles envelope version {version}"
+        finding = DoctorFinding(Rule.NO_WORKER, evidence, "redrive worker versions" if workers else "redrive worker")
         yield ProblemGroup.of(f"handler {handler}", waiting_count, finding)
 
 

@@ -92,6 +92,16 @@ g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_
 (SELECT count(*) FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
  WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 
+-- name: replay_columns
+-- The fields of ReplayView.
+redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts, canary,
+halt_percent, rate, second_person, approver, approved_at, approved_why, started_at, pace, full_ns, reached, released,
+skipped, delivered, failed, said_at, said_by, said_why, ended_at, from_released, from_delivered, from_failed
+
+-- name: pause_columns
+-- The argument of pauses.view.
+pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
+
 -- name: replay_can_run
 -- Whether the replay r is running, or can still be started or resumed at the time $2. See ReplayView.may_resume.
 r.state IN ('planned', 'releasing', 'halted')
