@@ -322,6 +322,7 @@ def compute_route_id(handler: str, envelope_version: int) -> int:
     return int.from_bytes(derive_id("route", handler, envelope_version)[:8], "big") >> 1
 
 
+@lru_cache(maxsize=16384, typed=True)
 def compute_flow_id(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
     """Return the 63-bit ID shared by deliveries with the same handler, payload version, destination and tenant.
 
@@ -330,6 +331,7 @@ def compute_flow_id(handler: str, envelope_version: int, destination: str, tenan
     return int.from_bytes(derive_id("flow", handler, envelope_version, destination, tenant)[:8], "big") >> 1
 
 
+@lru_cache(maxsize=16384)
 def compute_share_id(tenant: str) -> int:
     """Return a tenant's 63-bit ID for round-robin scheduling. Never 0, which means no tenant."""
     return int.from_bytes(derive_id("share", tenant)[:8], "big") >> 1 or 1

@@ -72,6 +72,31 @@ class Savepoint(Protocol):
         ...
 
 
+class BaseTx:
+    """The defaults of :class:`Tx`. Subclasses execute statements through a specific driver."""
+
+    __slots__ = ()
+    ledger: Enqueuer | None = None
+
+    @property
+    def after_commit(self) -> list[Callable[[], None]]:
+        """A throwaway list: post-commit callbacks never run if the application owns the transaction."""
+        return []
+
+    def rows(self, sql: str, params: Params = ()) -> list[Row]:
+        raise NotImplementedError
+
+    def run(self, sql: str, params: Params = ()) -> int:
+        raise NotImplementedError
+
+    def post(self, sql: str, params: Params = ()) -> None:
+        """Run a statement and discard the result. A subclass may send it without waiting for the response."""
+        self.run(sql, params)
+
+    def many(self, sql: str, params: Sequence[Params]) -> int:
+        return sum(self.run(sql, values) for values in params)
+
+
 def int_array(tx: Tx, values: Iterable[int]) -> str:
     """Encode integers as one array parameter in the transaction's dialect."""
     elements = ",".join(map(str, values))

@@ -1,6 +1,5 @@
 """``redrive ledger verify --repair-clock``: reset ledger time to the host clock and record that in the audit log."""
 
-import contextlib
 import os
 import socket
 from dataclasses import dataclass
@@ -85,10 +84,8 @@ def _local_worker_pids(tx: Tx, now: int) -> list[int]:
 
 
 def _is_alive(pid: int) -> bool:
-    with contextlib.suppress(ProcessLookupError, OverflowError):
-        try:
-            os.kill(pid, 0)
-        except PermissionError:
-            return True
-        return True
-    return False
+    try:
+        os.kill(pid, 0)
+    except (OSError, OverflowError) as exc:
+        return isinstance(exc, PermissionError)
+    return True

@@ -5,7 +5,6 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import Final
 
 from redrive.domain import identity
@@ -45,24 +44,6 @@ _FINAL_STATES: Final = {
     "withdrawn": Disposition.DEAD,
 }
 _DEFERRALS: Final = ("deferred", "interrupted")
-
-
-@lru_cache(maxsize=4096)
-def _cached_route_id(handler: str, envelope_version: int) -> int:
-    """Return the ID of a (handler, payload version) pair, which is called a route."""
-    return identity.compute_route_id(handler, envelope_version)
-
-
-@lru_cache(maxsize=16384)
-def _cached_flow_id(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    """Return the ID of a flow: one tenant's queue for a handler, payload version and destination."""
-    return identity.compute_flow_id(handler, envelope_version, destination, tenant)
-
-
-@lru_cache(maxsize=16384)
-def _cached_share_id(tenant: str) -> int:
-    """Return the ID under which a tenant takes turns with other tenants."""
-    return identity.compute_share_id(tenant)
 
 
 class ConsistencyRules:
@@ -460,10 +441,10 @@ class ConsistencyRules:
         if retries and (self.state.lane == Lane.RETRY or not all(map(stopped_at_checkpoint, retries))):
             lane = Lane.RETRY
         cancel_requested = any(entry.kind == "cancel_requested" for entry in self.history.transitions)
-        route = _cached_route_id(
+        route = identity.compute_route_id(
             route_name(facts.handler, self.state.pool, self.state.priority), facts.envelope_version
         )
-        flow = _cached_flow_id(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
+        flow = identity.compute_flow_id(facts.handler, facts.envelope_version, facts.destination, facts.tenant)
         for rule, name, expected in (
             ("category", "last_category", self._expected_category()),
             ("ambiguous", "ambiguous", self._expected_ambiguous(self.state.ambiguous)),
@@ -473,7 +454,7 @@ class ConsistencyRules:
             ("route", "route", route),
             ("route", "flow", flow),
             # Releases before 0.3.0 stored 0 here.
-            ("route", "share", self.state.share and _cached_share_id(facts.tenant)),
+            ("route", "share", self.state.share and identity.compute_share_id(facts.tenant)),
         ):
             actual = getattr(self.state, name)
             if actual != expected:

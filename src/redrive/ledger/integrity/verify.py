@@ -54,6 +54,7 @@ The other rules are:
 :mod:`redrive.ledger.lifecycle.unreachable` finds is reported as ``stuck``.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -82,7 +83,6 @@ from redrive.ledger.tables.history import (
     DeliveryRecord,
     DeliveryStateRecord,
     Generation,
-    RuleViolation,
     StoredAttempt,
     Transition,
 )
@@ -183,7 +183,7 @@ def verify(
     (max_seq, max_event), duplicates_before = ledger.read_sync(
         lambda tx: (tx.rows(sql("verify_top"))[0], _duplicate_counts(tx))
     )
-    flagged_duplicates: dict[str, int] = {}
+    flagged_duplicates = Counter[str]()
     if quick_check:
         for line in ledger.check_structure():
             problems.add(None, "file", line)
@@ -369,13 +369,9 @@ def _check_chunk(batch: _Chunk, problems: _ProblemCollector) -> int:
             batch.totals.get(seq, (0, 0)),
             batch.racing,
         )
-        for finding in _findings(entries, batch):
+        for finding in ConsistencyRules(entries, batch.policies, batch.times).findings():
             problems.add(name, finding.rule, finding.message)
     return len(all_seqs)
-
-
-def _findings(entries: DeliveryHistory, batch: _Chunk) -> Iterator[RuleViolation]:
-    yield from ConsistencyRules(entries, batch.policies, batch.times).findings()
 
 
 def _delivery_name(batch: _Chunk, seq: int) -> str:
@@ -462,13 +458,12 @@ def _duplicate_counts(tx: Tx) -> dict[str, int]:
     return dict(tx.rows(sql("receiver_duplicates")))
 
 
-def _count_flagged(batch: _Chunk, flagged: dict[str, int]) -> None:
+def _count_flagged(batch: _Chunk, flagged: Counter[str]) -> None:
     """Add the chunk's receiver-reported duplicates to ``flagged``, by destination."""
     for seq, attempts in batch.attempts.items():
         count = sum(bool(attempt.flags & Flag.RECEIVER_DUPLICATE) for attempt in attempts)
         if count and seq in batch.facts:
-            destination = batch.facts[seq].destination
-            flagged[destination] = flagged.get(destination, 0) + count
+            flagged[batch.facts[seq].destination] += count
 
 
 def _check_duplicate_counters(

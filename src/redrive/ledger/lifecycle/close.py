@@ -44,7 +44,7 @@ from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import deadlines, expiry, halt, holds
-from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce_all
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.lifecycle.failure_callbacks import enqueue_callback
 from redrive.ledger.lifecycle.outcome_writes import WRITES_REJECTED, try_writes
@@ -443,7 +443,7 @@ def insert_dead_letter(
             row.destination,
         )
     )
-    tx.after_commit.append(partial(notify_subscribers, DeadLetterRef(delivery_id, row.generation, now)))
+    tx.after_commit.append(partial(announce_all, [DeadLetterRef(delivery_id, row.generation, now)]))
 
 
 def finish_waiting(

@@ -35,13 +35,8 @@ def subscription(group: Hashable, notify: Callable[[DeadLetterRef], None]) -> It
         _subscribers.remove((group, notify))
 
 
-def notify_subscribers(letter: DeadLetterRef) -> None:
-    """Notify the subscribers. Call this after the commit."""
-    announce_all([letter])
-
-
 def announce_all(letters: Iterable[DeadLetterRef]) -> None:
-    """Notify the subscribers of several dead letters. Without subscribers, ``letters`` is not consumed."""
+    """Notify the subscribers. Call this after the commit. Without subscribers, ``letters`` is not consumed."""
     if subscribers := dict(_subscribers.copy()).values():
         for dead_letter, notify in product(letters, subscribers):
             notify(dead_letter)

@@ -1,11 +1,12 @@
 """Deletion of expired or erased deliveries and events. All functions run in the caller's purge transaction."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.keyless import is_keyless_event, is_keyless_job
-from redrive.ledger.statements import sql
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import message_tombstones
 from redrive.ledger.tx import Tx, int_array
 
@@ -42,6 +43,19 @@ class _ExpiredDelivery(NamedTuple):
         if self.event_seq is not None:
             return self.event_seq not in deleted_events
         return not (self.has_random_id or is_keyless_job(self.delivery_id, self.handler, self.tenant, self.key))
+
+
+def run_purge[T](ledger: Ledger, operation: Callable[[Tx, int], T]) -> T:
+    """Run ``operation(tx, now)`` between ``purge_begin`` and ``purge_end``. The ledger forbids deletes elsewhere."""
+
+    def purge(tx: Tx, now: int) -> T:
+        prefer_index_scans(tx)
+        tx.rows(sql("purge_begin"))
+        result = operation(tx, now)
+        tx.rows(sql("purge_end"))
+        return result
+
+    return ledger.transact_sync(purge, "purge")
 
 
 def delete_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> int:

@@ -18,7 +18,7 @@ from redrive.domain.units import DAY
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.batches import purge_batches
-from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
+from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events, run_purge
 from redrive.ledger.maintenance.records import RecordPurge
 from redrive.ledger.maintenance.stacks import purge_stacks
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -148,10 +148,7 @@ class _PurgeRun:
             events_forgotten=self.events_forgotten,
             more=self.has_more,
             dry_run=self.dry_run,
-            workers=self.records.counts["workers"],
-            replays=self.records.counts["replays"],
-            pauses=self.records.counts["pauses"],
-            removed_endpoints=self.records.counts["removed_endpoints"],
+            **self.records.counts,
         )
 
     def steps(self) -> Iterator[None]:
@@ -252,20 +249,13 @@ class _PurgeRun:
     def delete_deliveries(self, expired: list[tuple[int, Disposition]]) -> set[int]:
         """Delete deliveries in one transaction and return the seqs actually deleted."""
         expected_states = dict(expired)
-        deletable: list[Row] = []
-        purged_events = 0
 
-        def operation(tx: Tx, now: int) -> int:
-            nonlocal deletable, purged_events
-            prefer_index_scans(tx)
-            tx.rows(sql("purge_begin"))
+        def operation(tx: Tx, now: int) -> tuple[list[Row], int]:
             locked = tx.rows(sql("purge_lock"), (int_array(tx, expected_states),))
-            deletable = [row for row in locked if row[1] == expected_states[row[0]]]
-            purged_events = delete_deliveries(tx, now, [row[0] for row in deletable]) if deletable else 0
-            tx.rows(sql("purge_end"))
-            return len(deletable)
+            rows = [row for row in locked if row[1] == expected_states[row[0]]]
+            return rows, delete_deliveries(tx, now, [row[0] for row in rows]) if rows else 0
 
-        self._write(operation)
+        deletable, purged_events = run_purge(self.ledger, operation)
         for _, disposition, _ in deletable:
             self.counts[Disposition(disposition)] += 1
         self.events += purged_events
@@ -284,13 +274,10 @@ class _PurgeRun:
         cutoff = min(self.cutoffs[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
         while True:
             rows = self.ledger.read_sync(lambda tx, after=scanned_to: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
-            old_cursor, expired_events = (
-                cursor,
-                [number for number, at, has_payload in rows if has_payload and at <= cutoff],
-            )
-            if (
-                scanned_to == cursor
-            ):  # numbers are not in time order, so keep the cursor before the first unexpired event
+            old_cursor = cursor
+            expired_events = [number for number, at, has_payload in rows if has_payload and at <= cutoff]
+            # Numbers are not in time order, so keep the cursor before the first unexpired event.
+            if scanned_to == cursor:
                 cursor = max((row[0] for row in takewhile(lambda row: row[1] <= cutoff, rows)), default=cursor)
             if expired_events or cursor > old_cursor:
                 owns_cursor = self._delete_event_payloads(expired_events, old_cursor, cursor)
@@ -303,19 +290,13 @@ class _PurgeRun:
 
     def _delete_event_payloads(self, events: list[int], old_cursor: int, new_cursor: int) -> bool:
         """Delete the payloads of events without deliveries. Return False if another run has moved the cursor."""
-        purged_count = 0
 
-        def operation(tx: Tx, now: int) -> int:
-            nonlocal purged_count
-            prefer_index_scans(tx)
-            tx.rows(sql("purge_begin"))
-            purged_count = delete_events(tx, now, events)
-            tx.rows(sql("purge_end"))
-            return tx.run(sql("retention_events_passed"), (old_cursor, new_cursor))
+        def operation(tx: Tx, now: int) -> tuple[int, int]:
+            return delete_events(tx, now, events), tx.run(sql("retention_events_passed"), (old_cursor, new_cursor))
 
-        owns_cursor = self._write(operation) > 0
+        purged_count, moved_count = run_purge(self.ledger, operation)
         self.events += purged_count
-        return owns_cursor
+        return moved_count > 0
 
     def _purge_tombstones(self) -> Iterator[None]:
         """Delete the expired IDs that purged deliveries and events left behind for deduplication, in batches."""
@@ -359,17 +340,14 @@ class _PurgeRun:
         """Delete up to ``limit`` expired tombstones, the IDs kept for deduplication, and return the number deleted."""
 
         def operation(tx: Tx, now: int) -> int:
-            prefer_index_scans(tx)
-            tx.rows(sql("purge_begin"))
             deleted_rows = tx.rows(sql(statement), (cutoff, limit))
             if deleted_rows and statement == "forget_identities":
                 # For deliveries, record the newest deleted tombstone and drop any details imported from a broker.
                 tx.run(sql("retention_count"), (0, max(row[0] for row in deleted_rows)))
                 tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in deleted_rows)), 1))
-            tx.rows(sql("purge_end"))
             return len(deleted_rows)
 
-        return self._write(operation)
+        return run_purge(self.ledger, operation)
 
 
 class _Span:

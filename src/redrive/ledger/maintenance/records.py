@@ -10,10 +10,11 @@ from typing import Final
 
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.deletion import run_purge
 from redrive.ledger.maintenance.destinations import delete_destination
 from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.limit_cleaner import HISTORY_US
-from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -52,15 +53,8 @@ class RecordPurge:
 
     def purge_removed_endpoints(self, removed_by: int) -> Iterator[None]:
         """Delete the destinations that were removed by a time and have no deliveries, yielding after each."""
-
-        def delete(destination_id: str, tx: Tx, now: int) -> bool:
-            tx.rows(sql("purge_begin"))
-            is_deleted = delete_destination(tx, now, destination_id)
-            tx.rows(sql("purge_end"))
-            return is_deleted
-
         for (destination_id,) in self._read("old_removed_destinations", removed_by):
-            if self._dry_run or self._ledger.transact_sync(partial(delete, destination_id), "purge"):
+            if self._dry_run or run_purge(self._ledger, partial(delete_destination, destination_id=destination_id)):
                 self.counts["removed_endpoints"] += 1
             yield
 
@@ -99,21 +93,13 @@ class RecordPurge:
             yield
 
     def _read(self, statement: str, *params: int) -> list[Row]:
-        rows: list[Row] = self._ledger.read_sync(lambda tx: tx.rows(sql(statement), params))
-        return rows
+        return self._ledger.read_sync(lambda tx: tx.rows(sql(statement), params))
 
     def _delete(self, statement: str, *params: int | list[int]) -> int:
-        """Run a named DELETE statement in its own transaction, and return the number of deleted rows.
-
-        The ledger forbids deletes except between ``purge_begin`` and ``purge_end``.
-        """
+        """Run a named DELETE statement in its own transaction, and return the number of deleted rows."""
 
         def operation(tx: Tx, now: int) -> int:
-            prefer_index_scans(tx)
-            tx.rows(sql("purge_begin"))
             values = tuple(int_array(tx, param) if isinstance(param, list) else param for param in params)
-            deleted_count = tx.run(sql(statement), values)
-            tx.rows(sql("purge_end"))
-            return deleted_count
+            return tx.run(sql(statement), values)
 
-        return self._ledger.transact_sync(operation, "purge")
+        return run_purge(self._ledger, operation)

@@ -22,6 +22,7 @@ from redrive.ledger.postgres.submit import CallRejected, JobRow, Part, call_func
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.event_targets import unknown_destination_error
+from redrive.ledger.tables.policies import policy_row
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
 
@@ -41,13 +42,6 @@ _KIND: Final = attrgetter(
 )
 """The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_encode_kind`."""
 _CREATED: Final = AcceptResult.CREATED
-_flow = lru_cache(maxsize=16384)(identity.compute_flow_id)
-_share = lru_cache(maxsize=16384)(identity.compute_share_id)
-
-
-@lru_cache(maxsize=1024)
-def _policy_row(policy: ResolvedPolicy) -> tuple[int, str]:
-    return policy.version, policy.spec()
 
 
 def size(order: WriteRequest[Any]) -> int:
@@ -74,7 +68,7 @@ def policies_of(order: WriteRequest[Any]) -> dict[int, str]:
 def _distinct_policies(items: Iterable[NewDelivery]) -> dict[int, str]:
     policies = list(map(_POLICY, items))
     # Remove duplicates by object identity, because hashing a policy is slow.
-    return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))
+    return dict(map(policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))
 
 
 def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
@@ -178,7 +172,7 @@ def accept_each(
     tx: Tx, environment: str, items: Sequence[NewDelivery], path: str, producer: str
 ) -> list[EnqueueResult]:
     """Insert deliveries independently, so that a conflict affects only its own item."""
-    policies = dict(_policy_row(item.policy) for item in items)
+    policies = dict(policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
     rows = tx.rows(*_with_options(sql("accept"), params, items)) if items else []
     return [_decode_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
@@ -313,11 +307,11 @@ def _encode_kind(
         "content_type": content_type,
         "envelope_version": envelope_version,
         "route": identity.compute_route_id(route_name(handler, pool, priority), envelope_version),
-        "flow": _flow(handler, envelope_version, destination, tenant),
-        "share": _share(tenant),
+        "flow": identity.compute_flow_id(handler, envelope_version, destination, tenant),
+        "share": identity.compute_share_id(tenant),
         "priority": priority,
         "hold": int(hold),
-        "policy_version": _policy_row(policy)[0],
+        "policy_version": policy_row(policy)[0],
         "max_attempts": attempts,
         "max_age": policy.max_age,
         "due": due,

@@ -64,9 +64,6 @@ class RequestWriter:
         """Counts of rejected calls, by error code, that are not yet in the database."""
         self._lock = threading.Lock()
 
-    def close(self) -> None:
-        """Do nothing. The connections belong to the ledger's pool."""
-
     def has_policies(self, policies: Iterable[int]) -> bool:
         """Return whether these policy versions have been stored. A failover may have lost them since."""
         return self._stored_policies.issuperset(policies)

@@ -13,6 +13,7 @@ from redrive.ledger.checks import CheckResult
 from redrive.ledger.migrate import copy_error
 from redrive.ledger.postgres import backups, install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect, connect_listener, translate_errors
+from redrive.ledger.postgres.migrate import fetch
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.tables.location import is_copy
@@ -62,17 +63,17 @@ def run_checks(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
         yield checks.ok("server", f"PostgreSQL {server.version}, {server.encoding}, user {server.user}")
         if server.standby:
             yield checks.failed("standby", "this server is a read-only standby", "point the ledger URL at the primary")
-        elif _rows(conn, url, "check_commits_blocked")[0][0]:
+        elif fetch(conn, url, "check_commits_blocked")[0][0]:
             problem = "commits wait for a synchronous standby, but none is connected"
             yield checks.failed("replication", problem, "start the standby, or clear synchronous_standby_names")
-        elif standbys := _rows(conn, url, "check_standbys"):
+        elif standbys := fetch(conn, url, "check_standbys"):
             yield _check_replication(standbys)
-        yield from _check_settings(dict(_rows(conn, url, "check_settings")))
+        yield from _check_settings(dict(fetch(conn, url, "check_settings")))
         yield _check_clock(conn, url)
         yield _check_pooler(conn, url)
         if url.listen is not None and url.notify:
             yield _check_listen(conn, url)
-        yield _check_connection_headroom(*_rows(conn, url, "check_connections")[0])
+        yield _check_connection_headroom(*fetch(conn, url, "check_connections")[0])
         yield from _check_ledger(conn, url, environment, server.user)
         yield from _check_backups(conn)
 
@@ -108,7 +109,7 @@ def _check_clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult
     samples = []
     for _ in range(3):
         before = time.time_ns() // 1000
-        (server_time,) = _rows(conn, url, "check_clock")[0]
+        (server_time,) = fetch(conn, url, "check_clock")[0]
         after = time.time_ns() // 1000
         samples.append((after - before, (before + after) // 2 - server_time))
     round_trip_us, skew_us = min(samples)
@@ -117,14 +118,14 @@ def _check_clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult
 
 def _check_pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Detect a connection pooler by its fake backend PID, and transaction pooling by clients sharing a session."""
-    (pid,) = _rows(conn, url, "check_pid")[0]
+    (pid,) = fetch(conn, url, "check_pid")[0]
     if pid == conn.info.backend_pid:
         return checks.ok("pooler", "none")
     with closing(connect(url, bare=True)) as second_conn, translate_errors(url.where):
-        (pid,) = _rows(conn, url, "check_pid")[0]
+        (pid,) = fetch(conn, url, "check_pid")[0]
         second_conn.execute("BEGIN")
-        (second_pid,) = _rows(second_conn, url, "check_pid")[0]
-        shares_sessions = second_pid == pid or _rows(conn, url, "check_pid")[0][0] != pid
+        (second_pid,) = fetch(second_conn, url, "check_pid")[0]
+        shares_sessions = second_pid == pid or fetch(conn, url, "check_pid")[0][0] != pid
         second_conn.execute("ROLLBACK")
     if not shares_sessions:
         return checks.ok("pooler", "one session per client")
@@ -144,7 +145,7 @@ def _check_listen(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResul
     try:
         with closing(connect_listener(url)) as listener, translate_errors(url.where):
             listener.execute(get_statement("listen", url.schema).dollar)
-            _rows(conn, url, "notify")
+            fetch(conn, url, "notify")
             notifications = list(listener.notifies(timeout=_NOTIFICATION_TIMEOUT_S, stop_after=1))
     except RedriveError as exc:
         return checks.warning("listen", str(exc.__cause__ or exc).partition("\n")[0], advice)
@@ -176,7 +177,7 @@ def _check_connection_headroom(
 def _check_ledger(
     conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, user: str
 ) -> Iterator[CheckResult]:
-    missing_privileges = _rows(conn, url, "check_privileges", url.schema)
+    missing_privileges = fetch(conn, url, "check_privileges", url.schema)
     if missing_privileges:
         yield _check_privileges(missing_privileges, url.schema, user)
     if any(kind == "SCHEMA" or privilege == "SELECT" for kind, _, privilege in missing_privileges):
@@ -197,7 +198,7 @@ def _check_ledger(
     migrate.check_environment(conn, url, environment)
     yield checks.ok("environment", environment)
     if not missing_privileges and not pending:
-        yield _check_sequences(_rows(conn, url, "check_sequences"))
+        yield _check_sequences(fetch(conn, url, "check_sequences"))
         if is_copy(PsycopgTx(conn, url.schema)):
             yield checks.check_from_error("location", copy_error(url.where))
         else:
@@ -226,7 +227,7 @@ def _check_claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult
     """Check that the query with which workers claim deliveries runs, using a nonexistent handler and rolling back."""
     try:
         with translate_errors(url.where), conn.transaction(force_rollback=True):
-            _rows(conn, url, "check_claim")
+            fetch(conn, url, "check_claim")
     except RedriveError as error:
         return checks.check_from_error("claim", error)
     return checks.ok("claim", "ran an empty claim and rolled it back")
@@ -255,7 +256,3 @@ def _check_privileges(missing: list[tuple[Any, ...]], schema: str, user: str) ->
     if len(missing) > 1:
         value += f" and {len(missing) - 1} more"
     return checks.failed("privileges", value, "; ".join(f"{grants[kind]}" for kind in kinds))
-
-
-def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
-    return conn.execute(get_statement(name, url.schema).dollar, params or None).fetchall()

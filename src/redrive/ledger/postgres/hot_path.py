@@ -26,7 +26,7 @@ from redrive.ledger.postgres.connections import DedicatedThread
 from redrive.ledger.postgres.handovers import HandoverTracker
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.resume import START, ResumePosition, ResumePositions
-from redrive.ledger.postgres.round_robin import PostgresRotation, read
+from redrive.ledger.postgres.round_robin import PostgresRotation
 from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
@@ -144,7 +144,7 @@ class HotPath:
             if not rows:
                 raise Unregistered
             # Leases recovered after a lost response have no trailing info row.
-            info = read(rows.pop()[-1]) if rows[-1][0] is None else None
+            info = json.loads(rows.pop()[-1]) if rows[-1][0] is None else None
             if info is not None and info.get("refused"):
                 return ClaimResult([], [], more=True, refused=True)
             if rows:

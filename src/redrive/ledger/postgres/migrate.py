@@ -157,7 +157,7 @@ def _plan(
     )
     if not _is_ledger(state, url):
         return plan
-    recorded = _rows(conn, url, "migration_digests")
+    recorded = fetch(conn, url, "migration_digests")
     if not recorded and (dumped := _dumped_migrations(conn, url)):
         plan = replace(plan, dumped=dumped)
         recorded = [(migration.version, migration.name, migration.digest) for migration in dumped]
@@ -179,14 +179,14 @@ def _plan(
         force=force,
         reached=max((abs(row[0]) for row in recorded), default=0),
         installs_functions=install.may_install(installed_functions),
-        functions=[name for (name,) in _rows(conn, url, "functions_there")],
-        indexes=dict(_rows(conn, url, "migration_indexes")),
+        functions=[name for (name,) in fetch(conn, url, "functions_there")],
+        indexes=dict(fetch(conn, url, "migration_indexes")),
     )
 
 
 def _dumped_migrations(conn: psycopg.Connection[Any], url: PostgresUrl) -> tuple[SchemaMigration, ...]:
     """Return the migrations that a ledger from a schema-only dump already has, or none for any other ledger."""
-    rows = _rows(conn, url, "migration_dumped_version")
+    rows = fetch(conn, url, "migration_dumped_version")
     if not rows:
         return ()
     version = rows[0][0]
@@ -214,9 +214,9 @@ def _refuse_published(conn: psycopg.Connection[Any], plan: migration_plan.Migrat
     """Refuse to change published tables: a subscriber stops at the first row for a table or column that it lacks."""
     if plan.migrations[-1].version == install.ROW:
         return
-    rows = _rows(conn, plan.url, "migration_publications")
+    rows = fetch(conn, plan.url, "migration_publications")
     if server.version_number >= _SCHEMA_PUBLICATIONS_VERSION:
-        rows += _rows(conn, plan.url, "migration_schema_publications")
+        rows += fetch(conn, plan.url, "migration_schema_publications")
     if rows:
         raise Conflict(
             f"ledger {plan.url.where}: publication {', '.join(sorted({name for (name,) in rows}))} includes the "
@@ -273,25 +273,25 @@ def missing_functions(conn: psycopg.Connection[Any], url: PostgresUrl) -> list[s
     """Return the SQL functions that this release requires and the ledger lacks."""
     if not install.is_outdated(installed(conn, url)):
         return []
-    return install.find_missing(name for (name,) in _rows(conn, url, "functions_there"))
+    return install.find_missing(name for (name,) in fetch(conn, url, "functions_there"))
 
 
 def installed(conn: psycopg.Connection[Any], url: PostgresUrl) -> install.InstalledFunctions | None:
     """Return the release and digest of the installed SQL functions."""
-    return install.find_installed(_rows(conn, url, "migration_digests"))
+    return install.find_installed(fetch(conn, url, "migration_digests"))
 
 
 def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str) -> None:
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translate_errors(url.where):
-        rows = _rows(conn, url, "environment")
+        rows = fetch(conn, url, "environment")
     migration_rules.check_stored_environment(rows, environment, url.where)
 
 
 def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
     """Return the server's properties. Raise :class:`LedgerError` if its version or encoding is unsupported."""
     with translate_errors(url.where):
-        server = ServerInfo(*_rows(conn, url, "migration_server")[0])
+        server = ServerInfo(*fetch(conn, url, "migration_server")[0])
     if server.version_number < MIN_SERVER_VERSION * 10_000:
         raise LedgerVersion(
             f"ledger {url.where}: PostgreSQL {server.version} is too old",
@@ -308,7 +308,7 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
 
 
 def _read_state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _SchemaState:
-    return _SchemaState(*_rows(conn, url, "migration_state", url.schema)[0])
+    return _SchemaState(*fetch(conn, url, "migration_state", url.schema)[0])
 
 
 def _is_ledger(state: _SchemaState, url: PostgresUrl) -> bool:
@@ -369,7 +369,7 @@ def _not_owner_error(url: PostgresUrl, server: ServerInfo) -> LedgerReadOnly:
 
 
 def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
-    version: int = _rows(conn, url, "migration_version")[0][0]
+    version: int = fetch(conn, url, "migration_version")[0][0]
     return version
 
 
@@ -389,15 +389,16 @@ def _pending_migrations(
 def _refuse_newer_schema(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
     latest_version = migrations()[-1].version
     if version > latest_version:
-        migration_rules.refuse_newer(_rows(conn, url, "migration_breaking", latest_version)[0][0], version, url.where)
+        migration_rules.refuse_newer(fetch(conn, url, "migration_breaking", latest_version)[0][0], version, url.where)
 
 
 def _refuse_older_workers(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
     if any(migration.breaking for migration in todo):
-        now: int = _rows(conn, url, "clock_read")[0][0]
-        rows = _rows(conn, url, "migration_workers", now - LIVE_US)
+        now: int = fetch(conn, url, "clock_read")[0][0]
+        rows = fetch(conn, url, "migration_workers", now - LIVE_US)
         migration_rules.refuse_older([RunningWorker(*row) for row in rows], todo, url.where)
 
 
-def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
+def fetch(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
+    """Run a named statement and return its rows."""
     return conn.execute(get_statement(name, url.schema).dollar, params or None).fetchall()

@@ -1,6 +1,5 @@
 """Round-robin cursors for fair claims. They are not persisted: losing them costs a tenant at most one turn."""
 
-import json
 import time
 from bisect import bisect_right, insort
 from collections import OrderedDict
@@ -148,9 +147,3 @@ class PostgresRotation:
             self._last_flows[key] = flow
             self._last_flows.move_to_end(key)
         self._lows = dict(sorted(zip(info["low_flows"], info["low_ats"], strict=True)))
-
-
-def read(info: str) -> dict[str, Any]:
-    """Parse the JSON in a claim query's last row, which has the round-robin positions and when to poll again."""
-    parsed: dict[str, Any] = json.loads(info)
-    return parsed

@@ -18,7 +18,7 @@ from redrive.errors import ConfigError
 from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, get_sqlstate
 from redrive.ledger.postgres.statements import StatementText, get_statement, render_sql
 from redrive.ledger.statements import StatementName
-from redrive.ledger.tx import Enqueuer, Params, Row, Savepoint
+from redrive.ledger.tx import BaseTx, Enqueuer, Params, Row, Savepoint
 
 _SAVEPOINT: Final = "redrive_part"
 _PREPARED: Final = frozenset(
@@ -39,37 +39,18 @@ class _PostgresSavepoint(Savepoint):
         self._tx.post(f"ROLLBACK TO SAVEPOINT {_SAVEPOINT}")
 
 
-class PostgresTx:
+class PostgresTx(BaseTx):
     """Base class for PostgreSQL transactions. Subclasses execute statements through a specific driver."""
 
     __slots__ = ("schema",)
     dialect: Final[Literal["postgres"]] = "postgres"
-    ledger: Enqueuer | None = None
 
     def __init__(self, schema: str) -> None:
         self.schema = schema
 
-    @property
-    def after_commit(self) -> list[Callable[[], None]]:
-        """A throwaway list: post-commit callbacks never run if the application owns the transaction."""
-        return []
-
     def _text(self, sql: str) -> StatementText:
         """Render a named statement or literal SQL for this schema, with both ``$1`` and ``%s`` placeholders."""
         return get_statement(sql, self.schema) if type(sql) is StatementName else render_sql(sql, self.schema)
-
-    def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        raise NotImplementedError
-
-    def run(self, sql: str, params: Params = ()) -> int:
-        raise NotImplementedError
-
-    def post(self, sql: str, params: Params = ()) -> None:
-        """Run a statement and discard the result. A subclass may send it without waiting for the response."""
-        self.run(sql, params)
-
-    def many(self, sql: str, params: Sequence[Params]) -> int:
-        return sum(self.run(sql, values) for values in params)
 
     @contextmanager
     def savepoint(self) -> Iterator[Savepoint]:

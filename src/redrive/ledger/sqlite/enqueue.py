@@ -23,7 +23,6 @@ from redrive.domain.delivery import (
     QueueStage,
 )
 from redrive.domain.metrics import DUPLICATE_PREFIX
-from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
 from redrive.errors import Conflict
 from redrive.ledger.base import FanOutOf
@@ -31,6 +30,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.tables.legacy_keys import first_stored_id, may_be_legacy_encoding
+from redrive.ledger.tables.policies import policy_row
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Params, Tx
@@ -40,23 +40,6 @@ from redrive.ledger.tx import Params, Tx
 def _route(handler: str, envelope_version: int, pool: str | None, priority: int) -> int:
     """Return the cached ID of a handler and payload version, by which workers select the deliveries they can run."""
     return identity.compute_route_id(route_name(handler, pool, priority), envelope_version)
-
-
-@lru_cache(maxsize=16384)
-def _flow(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    """Return the cached ID of the queue that these deliveries share for fair scheduling."""
-    return identity.compute_flow_id(handler, envelope_version, destination, tenant)
-
-
-@lru_cache(maxsize=16384)
-def _share(tenant: str) -> int:
-    """Return the cached ID under which a tenant takes turns with other tenants."""
-    return identity.compute_share_id(tenant)
-
-
-@lru_cache(maxsize=1024)
-def _policy_row(policy: ResolvedPolicy) -> tuple[int, str]:
-    return policy.version, policy.spec()
 
 
 def advance_clock(tx: Tx, estimate: int) -> int:
@@ -93,7 +76,7 @@ def accept(
         if seq is None:
             results.append(_handle_existing(tx, now, item, first_seq, path=path, producer=producer))
             continue
-        version, spec = _policy_row(item.policy)
+        version, spec = policy_row(item.policy)
         policies[version] = spec
         due_at = item.available_at if item.available_at is not None else now + item.delay_us
         # max_age counts from the due time, so a scheduled delay does not use it up.
@@ -126,13 +109,13 @@ def accept(
             (
                 seq,
                 _route(item.handler, item.envelope_version, item.pool, item.priority),
-                _flow(item.handler, item.envelope_version, item.destination, item.tenant),
+                identity.compute_flow_id(item.handler, item.envelope_version, item.destination, item.tenant),
                 item.priority,
                 int(item.hold),
                 attempts,
                 deadline,
                 due_at,
-                _share(item.tenant),
+                identity.compute_share_id(item.tenant),
                 int(QueueStage.ASLEEP if due_at > now else QueueStage.IN_LINE),
                 item.content_type,
             )
@@ -289,7 +272,7 @@ def _handle_existing_event(tx: Tx, now: int, event: EventToInsert, *, path: str,
         for seq, delivery_id in tx.rows(sql("event_deliveries"), (event_seq,))
     ]
     if not same_payload and not repeats:
-        count_unlisted_conflicts(tx, 1)
+        count_rejections(tx, {Conflict.code: 1})  # there is no delivery to record it against
     return PublishResult(
         event.event_id, AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT, tuple(repeats)
     )
@@ -333,11 +316,6 @@ def record_conflicts(tx: Tx, now: int, results: Sequence[EnqueueResult], *, path
             _record_repeat(tx, now, result.seq, result.delivery_id, same_payload=False, path=path, producer=producer)
 
 
-def count_unlisted_conflicts(tx: Tx, count: int) -> None:
-    """Count conflicts on events that have no delivery to record them against."""
-    count_rejections(tx, {Conflict.code: count})
-
-
 def publish_all(
     tx: Tx, now: int, events: Sequence[EventToInsert], fan_out: FanOutOf, *, path: str, producer: str
 ) -> list[PublishResult]:
@@ -360,25 +338,17 @@ def publish_all(
             if result.decided is AcceptResult.CONFLICT:
                 record_conflicts(tx, now, result.deliveries, path=path, producer=producer)
                 if not result.deliveries:
-                    count_unlisted_conflicts(tx, 1)
-    elif (
-        needs_savepoint
-        and path != ENGINES_PATH
-        and (
-            refusal := admit(
-                tx,
-                now,
-                chain.from_iterable(
-                    _created_pairs(fan_out, result.deliveries)
-                    for (_, fan_out), result in zip(accepted, results, strict=True)
-                    if result.decided is AcceptResult.CREATED
-                ),
-            )
+                    count_rejections(tx, {Conflict.code: 1})
+    elif needs_savepoint and path != ENGINES_PATH:
+        created = chain.from_iterable(
+            _created_pairs(fan_out, result.deliveries)
+            for (_, fan_out), result in zip(accepted, results, strict=True)
+            if result.decided is AcceptResult.CREATED
         )
-    ):
-        tx.run("ROLLBACK TO redrive_publish")
-        count_refused(tx, path)
-        results = [PublishResult(event.event_id, AcceptResult.REFUSED, (), refusal) for event in events]
+        if refusal := admit(tx, now, created):
+            tx.run("ROLLBACK TO redrive_publish")
+            count_refused(tx, path)
+            results = [PublishResult(event.event_id, AcceptResult.REFUSED, (), refusal) for event in events]
     if needs_savepoint:
         tx.run("RELEASE redrive_publish")
     return results

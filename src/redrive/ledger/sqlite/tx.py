@@ -9,7 +9,7 @@ from typing import Final, Literal
 lazy import sqlalchemy as sa
 
 from redrive.ledger.sqlite.statements import get_statement, multi_row_insert, order_params
-from redrive.ledger.tx import Enqueuer, Params, Row, Savepoint
+from redrive.ledger.tx import BaseTx, Enqueuer, Params, Row, Savepoint
 
 _SAVEPOINT: Final = "redrive_part"
 _ROWS_PER_INSERT: Final = 20
@@ -26,30 +26,11 @@ class _SqliteSavepoint(Savepoint):
         self._execute(f"ROLLBACK TO {_SAVEPOINT}")
 
 
-class SqliteTx:
+class SqliteTx(BaseTx):
     """Base class for SQLite transactions. Subclasses execute statements through a specific driver."""
 
     __slots__ = ()
     dialect: Final[Literal["sqlite"]] = "sqlite"
-    ledger: Enqueuer | None = None
-
-    @property
-    def after_commit(self) -> list[Callable[[], None]]:
-        """A throwaway list: post-commit callbacks never run if the application owns the transaction."""
-        return []
-
-    def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        raise NotImplementedError
-
-    def run(self, sql: str, params: Params = ()) -> int:
-        raise NotImplementedError
-
-    def post(self, sql: str, params: Params = ()) -> None:
-        """Run a statement and discard the result."""
-        self.run(sql, params)
-
-    def many(self, sql: str, params: Sequence[Params]) -> int:
-        return sum(self.run(sql, values) for values in params)
 
     @contextmanager
     def savepoint(self) -> Iterator[Savepoint]:

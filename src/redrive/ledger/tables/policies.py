@@ -1,5 +1,6 @@
 """Process-wide cache of retry policies. A version is a hash of the policy, so all ledgers can share the cache."""
 
+from functools import lru_cache
 from typing import Final
 
 from redrive.domain.policy import ResolvedPolicy
@@ -26,3 +27,9 @@ def load_policy(tx: Tx, version: int) -> ResolvedPolicy:
         if policy.version == version:  # never cache a modified row, which would affect other ledgers
             _policy_cache[version] = policy
     return policy
+
+
+@lru_cache(maxsize=1024)
+def policy_row(policy: ResolvedPolicy) -> tuple[int, str]:
+    """Return a policy's version and stored form."""
+    return policy.version, policy.spec()
