@@ -40,7 +40,7 @@ _SQLITE_RULES: Final = (
     # Arrays are JSON. Name the column of their elements "value".
     (r"unnest\((\$\d+)\) AS (\w+) \(value\)", r"json_each(\1) AS \2"),
     (r"jsonb?_array_elements(?:_text)?\(([\w$.]+)\) AS (\w+) \(value\)", r"json_each(\1) AS \2"),
-    (r"SELECT (?:unnest|json_array_elements_text)\((\$\d+)\)", r"SELECT value FROM json_each(\1)"),
+    (r"(?:unnest|json_array_elements_text)\((\$\d+)\)", r"value FROM json_each(\1)"),  # as the selected column
     (r"json_each_text\(", "json_each("),
     (r"= ANY \((\$\d+)\)", r"IN (SELECT value FROM json_each(\1))"),
     (r"= ANY \(ARRAY\(", "IN (SELECT * FROM ("),

@@ -93,7 +93,8 @@ class RecordPurge:
             yield
 
     def _read(self, statement: str, *params: int) -> list[Row]:
-        return self._ledger.read_sync(lambda tx: tx.rows(sql(statement), params))
+        rows: list[Row] = self._ledger.read_sync(lambda tx: tx.rows(sql(statement), params))
+        return rows
 
     def _delete(self, statement: str, *params: int | list[int]) -> int:
         """Run a named DELETE statement in its own transaction, and return the number of deleted rows."""
