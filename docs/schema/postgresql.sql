@@ -1523,6 +1523,7 @@ CREATE TABLE worker (
   webhook_slots integer NOT NULL DEFAULT 0,
   pools text,
   deployment text,
+  handlers text,
   CONSTRAINT worker_name_key UNIQUE (name),
   CONSTRAINT worker_pkey PRIMARY KEY (worker)
 );

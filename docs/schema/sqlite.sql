@@ -1389,7 +1389,7 @@ CREATE TABLE worker (
   started_at INTEGER NOT NULL,
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
-, slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT, deployment TEXT) STRICT;
+, slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT, deployment TEXT, handlers TEXT) STRICT;
 
 CREATE TABLE worker_deployment (
   digest      TEXT    NOT NULL PRIMARY KEY,

@@ -16,6 +16,7 @@ from redrive.ledger.tables.subscriptions import read_catalog
 from redrive.runtime.deployment import describe_deployment, forget_application, refresh_deployment, start_deployment
 from redrive.runtime.internals import AppInternals
 from redrive.testing import Clock
+from redrive.webhooks.endpoint_template import stored_template
 
 pytestmark = pytest.mark.slow
 HOURLY = {"every": "1h", "catch_up": "all", "overlap": "allow"}
@@ -29,14 +30,14 @@ class Fleet:
         self.clock = Clock(datetime(2026, 8, 21, 8, 30, tzinfo=UTC))
         self.runs = []
 
-    def app(self, name=None, handler="bill", schedule=None, types=None, **options):
+    def app(self, name=None, handler="bill", schedule=None, types=None, template=None, **options):
         app = Redrive(
             self.url,
             name=name,
             clock=self.clock,
             worker=WorkerSettings(slots=2, solo_children=0),
             schedules={"nightly": {"handler": handler, **schedule}} if schedule else None,
-            endpoint_template=None if types is None else {"event_types": types},
+            endpoint_template=template if types is None else {"event_types": types},
             **options,
         )
         app.handler(handler)(lambda context, payload: self.runs.append(name))
@@ -60,6 +61,7 @@ class Fleet:
         execute(self.url, f"INSERT INTO {{s}}worker ({columns}) VALUES ({values})")
         worker = execute(self.url, "SELECT max(worker) FROM {s}worker")[0][0]
         refresh_deployment(app.ledger, describe_deployment(AppInternals(app)), worker)
+        return worker
 
 
 @pytest.fixture
@@ -173,3 +175,15 @@ def test_upgrade_keeps_periods_that_differ_until_they_are_forgotten(url, other_d
             app.handler(handler)(lambda context, payload: None)
         start_deployment(AppInternals(app), is_burst=False)
         assert {rules.delivered // DAY for rules in read_periods(app.ledger)} == kept_days
+
+
+def test_template_of_a_stopped_worker_gives_way_to_a_running_workers(fleet):
+    def release(quota):
+        return fleet.app("shop", template={"max_endpoints": quota})
+
+    running = release(5)
+    worker = fleet.start(running)
+    release(9).run(burst=True)
+    assert running.ledger.read_sync(stored_template).max_endpoints == 9
+    refresh_deployment(running.ledger, describe_deployment(AppInternals(running)), worker)
+    assert running.ledger.read_sync(stored_template).max_endpoints == 5

@@ -45,17 +45,18 @@ def check_template(
 
 
 def adopt_template(ledger: Ledger, template: EndpointTemplate) -> None:
-    """Store a starting worker's template, except its catalog, and apply it to every endpoint."""
-
-    def write(tx: Tx, now: int) -> None:
-        deployments.lock(tx, now)
-        stored = stored_template(tx)
-        merged = template if stored is None else _with_catalog(template, stored.catalog)
-        if stored is None or stored._spec != merged._spec:
-            store.save_template(tx, now, merged, SYSTEM_ACTOR)
-
-    ledger.transact_sync(write, "operator")
+    """Store a starting worker's template, and apply it to every endpoint."""
+    ledger.transact_sync(partial(store_template, template=template), "operator")
     _update_endpoints(ledger, template, threading.Event())
+
+
+def store_template(tx: Tx, now: int, template: EndpointTemplate) -> None:
+    """Store a template, except its catalog. :func:`maintain` applies it to the endpoints."""
+    deployments.lock(tx, now)
+    stored = stored_template(tx)
+    merged = template if stored is None else _with_catalog(template, stored.catalog)
+    if stored is None or stored._spec != merged._spec:
+        store.save_template(tx, now, merged, SYSTEM_ACTOR)
 
 
 def merge_catalogs(tx: Tx, now: int, specs: Sequence[str]) -> None:

@@ -3,17 +3,19 @@
 from typing import Final
 
 from redrive.domain.actor import Role, require_permission
+from redrive.domain.ports import LIVE_US
 from redrive.domain.schedule import Schedule
 from redrive.domain.values import DEFAULT_APPLICATION, check_reason, check_slug
 from redrive.errors import ConfigError, Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import deployments, schedules
+from redrive.ledger.tables import deployments, handlers, schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.deployments import Deployment
 from redrive.ledger.tx import Tx
 lazy from redrive.endpoints import upkeep
 lazy from redrive.runtime.internals import AppInternals
+lazy from redrive.webhooks.endpoint_template import parse_stored_template
 
 _SET_NAMES: Final = 'give each application its own name, as in Redrive(name="billing"), and its own schedule names'
 
@@ -47,11 +49,14 @@ def start_deployment(app: AppInternals, *, is_burst: bool) -> None:
 
 
 def refresh_deployment(ledger: Ledger, own: Deployment, worker: int) -> None:
-    """Record that a registered worker is running a deployment. Blocks."""
+    """Record that a registered worker is running a deployment, and replace the settings of lost workers. Blocks."""
 
     def write(tx: Tx, now: int) -> None:
         deployments.lock(tx, now)
         tx.run(sql("deployment_set_worker"), (worker, _record(tx, now, own)))
+        handlers.apply_declarations(tx, now)
+        for (spec,) in tx.rows(sql("deployment_template"), (now - LIVE_US,)):
+            upkeep.store_template(tx, now, parse_stored_template(spec))
 
     ledger.transact_sync(write, "maintenance")
 

@@ -167,14 +167,17 @@ INSERT INTO rejection (code, count) VALUES (?1, ?2) ON CONFLICT (code) DO UPDATE
 SELECT p.spec, h.is_sensitive, h.expires_us FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version
 WHERE h.handler = $1::text
 
+-- name: handler_list
+SELECT handler, envelope_version, policy_version, max_attempts, max_age, on_failure, pool, priority, is_sensitive, expires_us
+FROM {schema}.handler
+
 -- name: handler_set
 -- Store the handler settings needed to enqueue from plain SQL or another application.
--- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now $7 on_failure $8 pool $9 priority
--- $10 is_sensitive $11 expires
-INSERT INTO {schema}.handler AS h (handler, envelope_version, policy_version, max_attempts, max_age, updated_at, on_failure,
-                                   pool, priority, is_sensitive, expires_us, expires_since)
-VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint, $7::text, $8::text, $9::smallint,
-        $10::smallint, $11::bigint, $6::bigint)
+-- $1 to $10 the columns of handler_list $11 now
+INSERT INTO {schema}.handler AS h (handler, envelope_version, policy_version, max_attempts, max_age, on_failure, pool,
+                                   priority, is_sensitive, expires_us, updated_at, expires_since)
+VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::text, $7::text, $8::smallint, $9::smallint,
+        $10::bigint, $11::bigint, $11::bigint)
 ON CONFLICT (handler) DO UPDATE
 SET envelope_version = excluded.envelope_version, policy_version = excluded.policy_version,
     max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at,

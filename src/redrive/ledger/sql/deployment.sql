@@ -20,6 +20,11 @@ SET since_at = CASE WHEN d.expires_at > excluded.seen_at THEN d.since_at ELSE ex
 -- $1 worker $2 digest
 UPDATE {schema}.worker SET deployment = $2::text WHERE worker = $1::integer AND deployment IS NULL
 
+-- name: deployment_template
+-- The endpoint template of the newest live worker that has one. $1 heartbeat cutoff
+SELECT d.template FROM {schema}.worker w JOIN {schema}.worker_deployment d ON d.digest = w.deployment
+WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint AND d.template IS NOT NULL ORDER BY w.worker DESC LIMIT 1
+
 -- name: deployment_delete
 -- $1 digest
 DELETE FROM {schema}.worker_deployment WHERE digest = $1::text

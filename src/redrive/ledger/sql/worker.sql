@@ -10,6 +10,14 @@ RETURNING worker
 -- name: worker_webhook_slots
 UPDATE {schema}.worker SET webhook_slots = $2::integer WHERE worker = $1::integer
 
+-- name: worker_set_handlers
+UPDATE {schema}.worker SET handlers = $2::text WHERE worker = $1::integer
+
+-- name: worker_handlers
+-- The distinct declarations of live workers, newest first. $1 heartbeat cutoff
+SELECT handlers FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND handlers IS NOT NULL
+GROUP BY handlers ORDER BY max(worker) DESC
+
 -- name: worker_name
 SELECT name FROM {schema}.worker WHERE worker = $1::integer
 
@@ -45,7 +53,7 @@ DELETE FROM {schema}.maintenance WHERE job = $1::text
 UPDATE worker SET seen_at = ?1 WHERE seen_at > ?1
 
 -- name: worker_stopped
-UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE worker = $1::integer
+UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint, handlers = NULL WHERE worker = $1::integer
 
 -- name: worker_killed
 -- Mark a worker that could not report its own shutdown as stopped. $1 name $2 now

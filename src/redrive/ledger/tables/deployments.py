@@ -80,7 +80,7 @@ def own_handlers(handlers: Iterable[str]) -> frozenset[str]:
 
 
 def lock(tx: Tx, now: int) -> None:
-    """Wait for other transactions that change deployments."""
+    """Wait for other transactions that change deployments or workers' declarations."""
     tx.run(sql("maintenance_set"), ("deployments", now))
 
 

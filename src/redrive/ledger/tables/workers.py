@@ -9,7 +9,7 @@ from typing import NamedTuple
 import redrive
 from redrive.domain.ports import LIVE_US, HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import handlers, idempotent_handlers
+from redrive.ledger.tables import deployments, handlers, idempotent_handlers
 from redrive.ledger.tx import Tx
 
 
@@ -62,7 +62,7 @@ def register(
     pools: Sequence[str] | None = None,
 ) -> WorkerId:
     """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
-    handlers.register(tx, now, grants)
+    deployments.lock(tx, now)
     row = (
         name,
         socket.gethostname(),
@@ -78,6 +78,8 @@ def register(
         tx.run(sql("worker_webhook_slots"), (worker_number, webhook_slots))
     if pools is not None:
         tx.run(sql("worker_set_pools"), (worker_number, json.dumps(pools)))
+    handlers.declare(tx, worker_number, grants)
+    handlers.apply_declarations(tx, now)
     idempotent_handlers.declare(tx, worker_number, grants)
     return WorkerId.of(worker_number, name)
 
@@ -99,7 +101,9 @@ def require_registered(tx: Tx, worker: int) -> None:
 def retire(tx: Tx, now: int, worker: int) -> None:
     """Mark a worker as stopped, unless its number now belongs to another worker."""
     if _is_registered(tx, worker):
+        deployments.lock(tx, now)
         tx.run(sql("worker_stopped"), (worker, now))
+        handlers.apply_declarations(tx, now)
 
 
 def _is_registered(tx: Tx, worker: int) -> bool:
