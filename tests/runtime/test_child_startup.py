@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 from tests.support.virtual_time import VirtualLoop, run
 
@@ -20,6 +20,7 @@ def run_burst(load_seconds, job_seconds, *, abandoned=(), **settings):
 
     def start_child():
         children.append(Mock(job_count=0, load=lambda: asyncio.sleep(next(needs)), channel=Mock(memory_bytes=1)))
+        children[-1].wait_for_start = AsyncMock()
         return children[-1]
 
     loop, pool = VirtualLoop(0), _Pool(start_child, WorkerSettings(**settings))

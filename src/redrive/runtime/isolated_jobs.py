@@ -239,6 +239,7 @@ class _Pool:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
         process = self._start()
         try:
+            await process.wait_for_start()
             async with asyncio.timeout(START_TIMEOUT_S):
                 await process.load()
         except TimeoutError:

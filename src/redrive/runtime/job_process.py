@@ -72,11 +72,14 @@ class JobProcess:
                 self._child = launcher.spawn(source, {CHANNEL_FD: channel, SAMPLES_FD: samples}, resources)
             self._resources = resources.pop_all()
 
-    async def load(self) -> None:
-        """Wait until the child can run jobs. Raise :class:`ConnectionError` if it exits first."""
+    async def wait_for_start(self) -> None:
+        """Wait until the child exists. Raise :class:`ConnectionError` if its template exits first."""
         if isinstance(self._child, TemplateChild):
             await self._child.wait_for_fork()
         self._launcher.watch(self._child.pid)
+
+    async def load(self) -> None:
+        """Wait until the started child can run jobs. Raise :class:`ConnectionError` if it exits first."""
         await self.channel.receive()
 
     @property

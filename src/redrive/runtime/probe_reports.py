@@ -83,7 +83,7 @@ class ProbeReporter:
                 return ProbeState.STARTING
             if worker.is_stopping:
                 return ProbeState.STOPPING
-            return ProbeState.READY if worker.reaches_ledger else ProbeState.FAILING
+            return ProbeState.READY if worker.reaches_ledger and not worker.lacks_processes else ProbeState.FAILING
 
         self._read_state = read_state
 

@@ -30,8 +30,6 @@ _REQUESTS_FD: Final = "_REDRIVE_TEMPLATE_REQUESTS"
 _HANDLER: Final = "_REDRIVE_TEMPLATE_HANDLER"
 _IS_MAIN: Final = "_REDRIVE_TEMPLATE_IS_MAIN"
 _NUMBER: Final = struct.Struct("i")
-_FORK_TIMEOUT_S: Final = START_TIMEOUT_S - 1
-"""Ends before the wait for the whole start, which would hide that the template is at fault."""
 _RESPONSE_TIMEOUT_S: Final = 5.0
 _EXIT_NOTICE_S: Final = 0.5
 
@@ -41,6 +39,7 @@ class Template:
 
     def __init__(self, launcher: ChildLauncher, launch: ChildLaunch, handler: str, *, is_main: bool) -> None:
         self._launcher = launcher
+        self.has_forked = False
         with contextlib.ExitStack() as resources, contextlib.ExitStack() as template_resources:
             self._requests, requests = connect(resources, template_resources)
             variables = {_HANDLER: handler, _IS_MAIN: "1" if is_main else ""}
@@ -76,9 +75,12 @@ class TemplateChild:
         self._response.setblocking(False)
 
     async def wait_for_fork(self) -> None:
-        """Wait until :attr:`pid` is known. Raise :class:`ConnectionError` if the template has exited."""
+        """Wait until :attr:`pid` is known. Raise :class:`ConnectionError` if the template has exited.
+
+        The first fork has no time limit, because the application's start-up code can take minutes to load a model.
+        """
         try:
-            async with asyncio.timeout(_FORK_TIMEOUT_S):
+            async with asyncio.timeout(START_TIMEOUT_S if self._template.has_forked else None):
                 response = await asyncio.get_running_loop().sock_recv(self._response, _NUMBER.size)
         except TimeoutError:
             self._template.process.kill()  # it hangs, so the next start must replace it
@@ -86,6 +88,7 @@ class TemplateChild:
         if not response:
             raise ConnectionResetError
         (self.pid,) = _NUMBER.unpack(response)
+        self._template.has_forked = True
 
     def poll(self) -> int | None:
         """Return None while the child runs. Only :meth:`wait` finds the exit status."""

@@ -507,11 +507,11 @@ def _refuse_in_event_loop(method: str) -> None:
 
 
 def _label(name: str | Task[..., Any] | DjangoTask) -> str:
-    return name if isinstance(name, str) else name.name if isinstance(name, Task) else name.module_path
+    return name if isinstance(name, str) else name.module_path if isinstance(name, DjangoTask) else name.name
 
 
 def _has_name(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask) -> bool:
-    if isinstance(name, str | Task):
+    if not isinstance(name, DjangoTask):  # a Celery task has a name too
         return _label(name) in (*handler_names(work.view.handler, work.pool), work.view.event_type)
     return name.module_path in (work.view.handler.partition(":")[0], work.view.scope)
 
@@ -520,7 +520,7 @@ def _arguments_of(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask
     """Return a job's arguments by name, without type tags."""
     if not isinstance(payload := work.payload, dict):
         return payload
-    if isinstance(name, str | Task) or payload.get("task") != name.module_path:
+    if not isinstance(name, DjangoTask) or payload.get("task") != name.module_path:
         return split_tags(payload)[0]
     parameters = list(read_signature(name.func).parameters)[name.takes_context :]
     return dict(zip(parameters, payload.get("args", ()), strict=False)) | payload.get("kwargs", {})

@@ -210,6 +210,11 @@ class Worker:
         return self._claim_task is not None
 
     @property
+    def lacks_processes(self) -> bool:
+        """Whether some handlers run in forked processes, of which none is ready."""
+        return any(slots.count == 0 for slots in self._slots.processes.values())
+
+    @property
     def is_stopping(self) -> bool:
         """Whether the worker only finishes its running attempts."""
         return self._stopping.is_set() or self.is_recycling

@@ -48,7 +48,7 @@ def test_native_join_gives_results_as_they_become_ready(rig):
     assert result.join_native(timeout=0, propagate=False)[:2] == [0.5, 0.25]
 
 
-@pytest.mark.parametrize(("configured", "error"), [("redis://", ZeroDivisionError), ("django-db", ResultTimeout)])
+@pytest.mark.parametrize(("configured", "error"), [("redis://", ZeroDivisionError), ("db+sqlite://", ResultTimeout)])
 def test_group_reports_a_failed_member_as_early_as_with_the_configured_backend(rig, configured, error):
     rig.celery.conf.result_backend = configured
 

@@ -5,7 +5,7 @@ import threading
 from types import ModuleType
 
 import pytest
-from celery import Celery, _state, current_app
+from celery import Celery, _state, bootsteps, current_app
 from celery.beat import Service
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -15,6 +15,7 @@ from redrive import Redrive
 from redrive.contrib.celery import capture, run_on
 from redrive.contrib.celery.backend import checks
 from redrive.errors import ConfigError
+from redrive.testing import Sandbox
 
 pytestmark = pytest.mark.promise("celery-refusals")
 FANOUT = Exchange("news", type="fanout")
@@ -22,6 +23,7 @@ UNSUPPORTED = {
     "task_serializer": {"task_serializer": "pickle"},
     "result_serializer": {"result_serializer": "yaml"},
     "task_protocol": {"task_protocol": 1},
+    "django-celery-results": {"result_backend": "django-db"},
     "queue cache": {"task_queues": [Broadcast("cache")]},
     "queue b": {"task_queues": [Queue("a", FANOUT), Queue("b", FANOUT)]},
     "custom scheduler": {"beat_scheduler": "redbeat.RedBeatScheduler"},
@@ -58,6 +60,28 @@ def test_one_refusal_names_every_unsupported_task():
 
     with pytest.raises(ConfigError, match=r"task export is 'pickle'.*task audit has its own result backend"):
         load(celery)
+
+
+def test_bootstep_is_refused():
+    celery = new_celery()
+    celery.steps["consumer"].add(bootsteps.ConsumerStep)
+
+    with pytest.raises(ConfigError, match="bootstep ConsumerStep"):
+        load(celery)
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_task_that_another_application_sends_is_refused_unless_it_is_private(monkeypatch, is_shared):
+    monkeypatch.setattr(_state, "_on_app_finalizers", set(_state._on_app_finalizers))
+    monkeypatch.setitem(sys.modules, "shop_tasks", module := ModuleType("shop_tasks"))
+    module.other = new_celery()
+    exec(f"@other.task(shared={is_shared})\ndef send_mail(): ...", vars(module))
+
+    if is_shared:
+        with pytest.raises(ConfigError, match="tasks of shop_tasks belong to another"):
+            load(new_celery())
+    else:
+        assert "shop_tasks.send_mail" not in load(new_celery()).handlers
 
 
 def test_installed_database_scheduler_is_refused(monkeypatch):
@@ -122,3 +146,14 @@ def test_other_threads_use_the_application(monkeypatch):
     thread.join()
 
     assert seen == [celery]
+
+
+@pytest.mark.slow
+def test_sandbox_finds_a_celery_task():
+    celery, app = new_celery(), Redrive()
+    run_on(celery, app, threads=True)
+    task = celery.task(name="mail", shared=False)(do_nothing)
+
+    with Sandbox(app) as sandbox:
+        task.delay()
+        assert sandbox.assert_enqueued(task, times=1).view.handler == "mail"

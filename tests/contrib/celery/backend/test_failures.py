@@ -29,6 +29,13 @@ def errback(rig):
     return rig.task(lambda task_id: None, name="errback").s()
 
 
+def recover(rig, handler):
+    asyncio.run(rig.app.ledger.register_worker("idle", [(handler, 1)]))  # a recovery needs a running worker
+    rig.app.recover(handler=handler, allow_in_doubt=True, reason="fixed")
+    for _ in range(3):
+        rig.work(after_s=10)
+
+
 def lose_worker(rig, handler):
     """Claim a job with a worker that never reports, and let its lease expire."""
 
@@ -41,7 +48,7 @@ def lose_worker(rig, handler):
     asyncio.run(rig.app.ledger.reap(100, [0.5], ()))
 
 
-def test_replay_starts_from_the_original_message_and_continues_the_chain(rig):
+def test_replay_starts_from_the_last_retry_and_continues_the_chain(rig):
     is_fixed = False
 
     @rig.task(bind=True, max_retries=1)
@@ -55,15 +62,58 @@ def test_replay_starts_from_the_original_message_and_continues_the_chain(rig):
     rig.work()
     assert (result.parent.state, result.state) == ("FAILURE", "FAILURE")
     is_fixed = True
-    asyncio.run(rig.app.ledger.register_worker("idle", [("charge", 1)]))  # a recovery needs a running worker
-    rig.app.recover(handler="charge", allow_in_doubt=True, reason="fixed")
-    for _ in range(3):
-        rig.work(after_s=10)
-    assert rig.calls == [(0, 1), (1, 2), (0, 1)]
+    recover(rig, "charge")
+    assert rig.calls == [(0, 1), (1, 2), (0, 2)]
     assert (rig.celery.AsyncResult(result.parent.id).get(timeout=0), rig.celery.AsyncResult(result.id).get(0)) == (
-        1,
-        10,
+        2,
+        20,
     )
+
+
+@pytest.mark.parametrize(("is_failing", "last_retry", "state"), [(False, 5, "SUCCESS"), (True, 2, "FAILURE")])
+def test_replay_limits_the_failures_of_a_task_but_not_its_polls(rig, is_failing, last_retry, state):
+    is_fixed = False
+
+    @rig.task(bind=True, max_retries=10)
+    def poll(self):
+        assert is_fixed
+        rig.calls.append(self.request.retries)
+        if is_failing:
+            try:
+                raise OSError
+            except OSError:
+                self.retry(countdown=0)
+        if self.request.retries < 5:
+            self.retry(countdown=0)
+
+    result = poll.delay()
+    rig.work()
+    is_fixed = True
+    recover(rig, "poll")
+
+    assert rig.calls == list(range(last_retry + 1))
+    assert rig.celery.AsyncResult(result.id).state == state
+
+
+@pytest.mark.parametrize(("addresses", "dead_count"), [("aBCd", 0), ("aB!", 1)], ids=["several", "then-raises"])
+def test_every_retry_that_a_run_sends_is_run(rig, addresses, dead_count):
+    """django-celery-email retries each failed message of a batch in this way."""
+
+    @rig.task(bind=True)
+    def send(self, addresses):
+        for address in addresses:
+            assert address.isalpha()
+            if address.isupper():
+                self.retry([address.lower()], countdown=0, throw=False)
+            else:
+                rig.calls.append(address)
+
+    send.delay(addresses)
+    rig.work()
+    rig.work()
+
+    assert sorted(rig.calls) == sorted(addresses.lower().strip("!"))
+    assert len(rig.app.operations.dead_letters().items) == dead_count
 
 
 def test_corrected_job_becomes_the_tasks_result(rig):

@@ -14,8 +14,10 @@ from typing import Any
 
 import psutil
 import pytest
+import urllib3
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded, WorkerLostError
 from psycopg.conninfo import conninfo_to_dict
+from tests.support.services.process import free_port
 from tests.support.services.process_table import alive, children
 from tests.support.waiting import DEADLINE_S, until
 
@@ -53,6 +55,11 @@ if __name__ != "<run_path>":
 
 if options.get("has_broken_template"):
     signals.worker_init.connect(lambda **_: os._exit(9), weak=False)
+
+if options.get("has_slow_template"):
+    from redrive.runtime import template_process
+    template_process.START_TIMEOUT_S = 0
+    signals.worker_init.connect(lambda **_: wait.run(), weak=False)
 
 @app.handler("native", store_result=True)
 def native(ctx, payload):
@@ -232,6 +239,19 @@ def test_burst_run_fails_if_its_template_cannot_start(shop: Any) -> None:
         assert process.wait(DEADLINE_S) == 2
     assert "status 9" in Path("log").read_text()
     assert result.state == "PENDING"
+
+
+@pytest.mark.full_except("sqlite-slow")
+@pytest.mark.parametrize("options", [pytest.param({"has_slow_template": True}, id="slow")], indirect=True)
+def test_worker_is_not_ready_until_its_slow_template_has_started(shop: Any) -> None:
+    result, address = shop.pid.delay(), f"127.0.0.1:{free_port()}"
+    with worker("cli", "--probe", address), urllib3.connection_from_url(f"http://{address}") as probe:
+        until(lambda: pids("waiting") and b"starting" not in probe.request("GET", "/ready").data)
+        assert probe.request("GET", "/ready").status == 503
+        Path("finish").touch()
+        until(lambda: probe.request("GET", "/ready").status == 200)
+        assert value(result) in pids("worker_process_init")
+    assert len(pids("worker_init")) == 1
 
 
 @pytest.mark.full_except("sqlite-threads")

@@ -26,7 +26,8 @@ class TaskAttempt:
     has_body_ended: bool = False
     writes: list[Write] = field(default_factory=list)
     result: EncodedResult | None = None
-    retry_message: dict[str, Any] | None = None
+    retry_messages: list[dict[str, Any]] = field(default_factory=list)
+    """With ``retry(throw=False)``, one run can send several."""
     error: BaseException | None = None
     outcome: Outcome | None = None
     """Set once Celery's code has finished."""

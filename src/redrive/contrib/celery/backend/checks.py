@@ -2,16 +2,20 @@
 
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, Final
 
+from celery import Task, signals
 from celery import __version__ as celery_version
-from celery import signals
+from celery.local import PromiseProxy
 
 from redrive.errors import ConfigError
 
 _TESTED_VERSION: Final = "5.7"
 """The package uses Celery's internals, which can change in any minor release."""
 _BUILT_IN_SCHEDULERS: Final = ("celery.beat.PersistentScheduler", "celery.beat.Scheduler")
+
+_DJANGO_RESULT_BACKENDS: Final = ("django-db", "django_celery_results.backends:DatabaseBackend")
 
 
 def check_version() -> None:
@@ -25,30 +29,52 @@ def check_version() -> None:
 
 def check_settings(celery: Any) -> None:
     """Raise :class:`ConfigError` with every unsupported setting of a finalized application, and the fix for each."""
-    conf, problems = celery.conf, dict[str, str]()
+    fix_by_problem = dict(chain(_task_problems(celery), _application_problems(celery)))
+    if fix_by_problem:
+        raise ConfigError(
+            f"redrive cannot run this Celery application: {'; '.join(fix_by_problem)}",
+            hint="; ".join(dict.fromkeys(fix_by_problem.values())),
+        )
+
+
+def _task_problems(celery: Any) -> Iterator[tuple[str, str]]:
     for owner, serializer in _serializers(celery):
         if serializer not in (None, "json"):
-            problems[f"{owner} is {serializer!r}"] = (
+            yield (
+                f"{owner} is {serializer!r}",
                 "use the json serializer, and pass IDs instead of objects or register their types with "
-                "kombu.utils.json.register_type"
+                "kombu.utils.json.register_type. For a library's task, set its serializer in task_annotations",
             )
     for name, task in celery.tasks.items():
         if not hasattr(task.backend, "bridge"):
-            problems[f"task {name} has its own result backend"] = "remove the task's backend option"
+            yield f"task {name} has its own result backend", "remove the task's backend option"
+        if _is_sent_by_another_application(task):
+            yield (
+                f"the tasks of {task.__module__} belong to another Celery object, and go to its broker",
+                "declare the tasks with the Celery object that you pass to run_on, or with shared=False to keep them "
+                "on the broker",
+            )
+
+
+def _application_problems(celery: Any) -> Iterator[tuple[str, str]]:
+    conf = celery.conf
+    for step in sorted(getattr(step, "__name__", str(step)) for steps in celery.steps.values() for step in steps):
+        yield f"the bootstep {step} would never run", "replace bootsteps with signals such as worker_init"
+    if conf.result_backend in _DJANGO_RESULT_BACKENDS:
+        yield (
+            "django-celery-results would get no more results",
+            "remove result_backend, and read results with AsyncResult instead of TaskResult",
+        )
     if conf.task_protocol != 2:
-        problems[f"task_protocol is {conf.task_protocol!r}"] = "remove task_protocol"
+        yield f"task_protocol is {conf.task_protocol!r}", "remove task_protocol"
     for name in _broadcast_queues(celery):
-        problems[f"queue {name} is a broadcast queue"] = "use an ordinary queue, because each job runs on one worker"
+        yield f"queue {name} is a broadcast queue", "use an ordinary queue, because each job runs on one worker"
     # This scheduler is often chosen on beat's command line, so its installed Django app is the only sign of it.
     if "django_celery_beat.models" in sys.modules or _has_custom_scheduler(conf):
-        problems["beat has a custom scheduler, whose entries would never run"] = (
+        yield (
+            "beat has a custom scheduler, whose entries would never run",
             "move the entries to beat_schedule or app.tenant_schedules, remove beat_scheduler, and remove "
-            "django_celery_beat from INSTALLED_APPS if it is there"
-        )
-    if problems:
-        raise ConfigError(
-            f"redrive cannot run this Celery application: {'; '.join(problems)}",
-            hint="; ".join(dict.fromkeys(problems.values())),
+            "django_celery_beat from INSTALLED_APPS if it is there",
         )
 
 
@@ -62,6 +88,14 @@ def _serializers(celery: Any) -> Iterator[tuple[str, str | None]]:
             yield f"the serializer of task {name}", task.serializer
     for entry in conf.beat_schedule.values():
         yield f"the serializer of a beat entry for {entry.get('task')}", (entry.get("options") or {}).get("serializer")
+
+
+def _is_sent_by_another_application(task: Any) -> bool:
+    """Return whether callers import another application's copy of a task. Celery shares tasks among applications."""
+    imported: Any = getattr(sys.modules.get(task.__module__), task.__name__, None)
+    if type(imported) is not PromiseProxy and not issubclass(type(imported), Task):
+        return False  # a shared_task follows the current application
+    return imported.name == task.name and not hasattr(imported.app, "redrive_bridge")
 
 
 def _has_custom_scheduler(conf: Any) -> bool:

@@ -15,13 +15,14 @@ from celery import signals, states
 from celery.app import trace
 from celery.app.task import Context as RequestContext
 from celery.exceptions import MaxRetriesExceededError, Reject, TaskRevokedError
+from celery.exceptions import Retry as RetryRequested
 from celery.result import denied_join_result
 from celery.worker.state import successful_requests
 from kombu.utils import json as kombu_json
 from kombu.utils.imports import symbol_by_name
 
 from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
-from redrive.contrib.celery.backend.bridge import CeleryBridge
+from redrive.contrib.celery.backend.bridge import CeleryBridge, policy_of
 from redrive.contrib.celery.backend.deaths import death_error
 from redrive.contrib.celery.backend.queues import find_pool
 from redrive.contrib.celery.backend.revocation import is_revoked
@@ -62,11 +63,7 @@ class _TraceInfo(trace.TraceInfo):  # type: ignore[misc]
 def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[str, Any]) -> None:
     """Run a task's handler. It raises the matching signal for middleware, and :func:`finish` completes the outcome."""
     lease, task_id = context._lease, str(payload["headers"]["id"])
-    retry_part = f"{context.delivery_id}/{lease.generation}"  # a replay starts from the original message
-    if lease.attempt > 1 and (
-        row := bridge.app.ledger.lookup_sync(lambda tx: find_state(tx, task_id, "retry", retry_part))
-    ):
-        payload = kombu_json.loads(bridge.app._cipher.decrypt_json("result", row.tenant, row.value or ""))
+    payload = _latest_message(bridge, context, payload)
     request = _build_request(bridge, task, payload, lease.attempt - 1 > payload.get("after_attempt", 0))
     is_replay = lease.generation > 0 or options_of(lease.options).expires == Expiry()
     with _running(bridge, context, payload, lease.seq) as attempt:
@@ -85,19 +82,10 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
             outcome = NO_OP
         else:
             outcome = _trace(bridge, task, request, attempt)
-        if (message := attempt.retry_message) is not None and _needs_new_job(bridge, task, attempt, payload, message):
-            if attempt.retries + 1 < context.max_attempts:  # each job has a budget, so their number needs one too
-                message["headers"]["expires"] = None if is_replay else message["headers"].get("expires")
-                send_task(bridge, message)
-                outcome = NO_OP
-            else:
-                outcome = replace(_RETRIED, flags=Flag.FINAL)
-        elif message is not None:
-            eta = read_time(bridge, message["headers"].get("eta"))
-            delay_us = 0 if eta is None else max(0, round((eta - datetime.now(UTC)).total_seconds() * 1e6))
-            outcome = replace(_RETRIED, retry_after_us=delay_us)
-            saved = kombu_json.dumps({**message, "after_attempt": lease.attempt})
-            bridge.write(("put_state", task_id, *bridge.new_state(task_id, "retry", saved, part=retry_part)))
+        if attempt.retry_messages and _needs_new_jobs(bridge, task, context, attempt, payload, outcome):
+            outcome = _retry_as_new_jobs(bridge, task, attempt, outcome, is_replay=is_replay)
+        elif attempt.retry_messages:
+            outcome = _retry_as_next_attempt(bridge, context, attempt)
         elif outcome in (DELIVERED, _FAILED) and lease.delivery_id != stored_id(task_id):  # such as a corrected job
             attempt.writes.insert(0, ("put_state", task_id, "job", "", lease.tenant, lease.seq))
     attempt.outcome = outcome
@@ -107,10 +95,58 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
         raise NoOp if outcome is NO_OP else Permanent(Category.HANDLER_ERROR) from attempt.error
 
 
-def _needs_new_job(
-    bridge: CeleryBridge, task: Any, attempt: TaskAttempt, payload: dict[str, Any], retry: dict[str, Any]
+def _latest_message(bridge: CeleryBridge, context: Context, original: dict[str, Any]) -> dict[str, Any]:
+    """Return the message of the job's latest retry, or else the original one.
+
+    A retry's arguments often leave out the work that is done, so a replay keeps them. It counts its retries anew.
+    """
+    lease, task_id = context._lease, str(original["headers"]["id"])
+    if lease.attempt == 1 and lease.generation == 0:
+        return original
+    row = bridge.app.ledger.lookup_sync(lambda tx: find_state(tx, task_id, "retry", context.delivery_id))
+    if row is None:
+        return original
+    retry: dict[str, Any] = kombu_json.loads(bridge.app._cipher.decrypt_json("result", row.tenant, row.value or ""))
+    if retry["generation"] == lease.generation:
+        return retry
+    headers = {**retry["headers"], "retries": original["headers"].get("retries") or 0}
+    return {**retry, "headers": headers, "after_attempt": 0}
+
+
+def _retry_as_next_attempt(bridge: CeleryBridge, context: Context, attempt: TaskAttempt) -> Outcome:
+    (message,), lease = attempt.retry_messages, context._lease
+    saved = kombu_json.dumps({**message, "generation": lease.generation, "after_attempt": lease.attempt})
+    state = bridge.new_state(attempt.task_id, "retry", saved, part=context.delivery_id)
+    bridge.write(("put_state", attempt.task_id, *state))
+    eta = read_time(bridge, message["headers"].get("eta"))
+    delay_us = 0 if eta is None else max(0, round((eta - datetime.now(UTC)).total_seconds() * 1e6))
+    return replace(_RETRIED, retry_after_us=delay_us)
+
+
+def _retry_as_new_jobs(
+    bridge: CeleryBridge, task: Any, attempt: TaskAttempt, outcome: Outcome, *, is_replay: bool
+) -> Outcome:
+    if attempt.retries + 1 >= policy_of(task).max_attempts:  # each job has a budget, so their number needs one too
+        return replace(_RETRIED, flags=Flag.FINAL)
+    for message in attempt.retry_messages:
+        if is_replay:
+            message["headers"]["expires"] = None
+        send_task(bridge, message)
+    return _FAILED if outcome is _FAILED else NO_OP
+
+
+def _needs_new_jobs(
+    bridge: CeleryBridge, task: Any, context: Context, attempt: TaskAttempt, payload: dict[str, Any], outcome: Outcome
 ) -> bool:
-    """Return whether a retry has another pool or hard time limit, which no attempt of this job can have."""
+    """Return whether the run's retries cannot be the next attempt of its job."""
+    retry, *other_retries = attempt.retry_messages
+    if other_retries or outcome is _FAILED:
+        return True
+    # A replay has few attempts, so that it halts soon if tasks still fail. A task that only polls has not failed.
+    is_polling = isinstance(attempt.error, RetryRequested) and attempt.error.__context__ is None
+    if is_polling and context._lease.generation > 0 and context.attempt == context.max_attempts:
+        return True
+    # A job keeps its hard time limit and its pool.
     old_limit, new_limit = ((message["headers"].get("timelimit") or [None])[0] for message in (payload, retry))
     if (old_limit or task.time_limit) != (new_limit or task.time_limit):
         return True

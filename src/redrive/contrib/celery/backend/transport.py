@@ -24,7 +24,7 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
 
     @as_broker_outage()
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
-        """Enqueue a task, or keep it for the next attempt if it is the running task's retry."""
+        """Enqueue a task, or keep it until the attempt ends if it is the running task's retry."""
         bridge: CeleryBridge = self.connection.client.transport_options["bridge"]
         conf, headers = bridge.celery.conf, dict(message["headers"])
         if exchange == conf.event_exchange or (exchange or "").endswith(".pidbox"):
@@ -54,7 +54,7 @@ class LedgerChannel(virtual.Channel):  # type: ignore[misc]
             "sent_at": time.time_ns() // 1000,  # tells a reused task ID from a write that the ledger has retried
         }
         if attempt is not None and is_retry:
-            attempt.retry_message = payload
+            attempt.retry_messages.append(payload)
         else:
             send_task(bridge, payload)
 
