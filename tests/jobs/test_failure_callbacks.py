@@ -12,12 +12,13 @@ from redrive import (
     ConfigError,
     Failure,
     InvalidInput,
+    NoOp,
     Permanent,
     Policy,
     Redrive,
     Unknown,
 )
-from redrive.domain.ports import RowRejected
+from redrive.domain.ports import LaneDemand, RowRejected
 from redrive.testing import Sandbox
 from redrive.types import DeliveryFilter, Gate, GateKind
 
@@ -268,3 +269,44 @@ def test_worker_refuses_an_unknown_callback(tmp_path):
         app.task(name="export", on_failure="faild")(lambda: None)
         with pytest.raises(ConfigError, match="faild"):
             app.run(burst=True)
+
+
+def fail_with_paused_callback(shop):
+    job = shop.register().enqueue(1)
+    shop.app.pause(handler="failed", as_is=True, reason="outage")
+    shop.work()
+    return job
+
+
+def run_callbacks(shop):
+    shop.app.resume(handler="failed", reason="over")
+    shop.work()
+    return sorted(view.disposition for view in shop.callbacks())
+
+
+@pytest.mark.parametrize("is_corrected", [False, True], ids=["replay", "correction"])
+@pytest.mark.parametrize(("error", "expected"), [(NoOp(), ["no_op"]), (Permanent("again"), ["delivered", "no_op"])])
+def test_callback_does_not_run_after_its_job_has_been_attempted_again(shop, is_corrected, error, expected):
+    job = fail_with_paused_callback(shop)
+    shop.error = error
+    if is_corrected:
+        shop.app.correct(job.id, {"report": 2}, reason="fixed")
+    else:
+        shop.app.recover(handler="export", reason="fixed")
+    shop.clock.advance("1m")
+    shop.work()
+    assert run_callbacks(shop) == expected
+    assert len(shop.calls) == len(expected) - 1
+
+
+@pytest.mark.parametrize(("is_claimed", "expected"), [(False, ["delivered"]), (True, ["no_op"])])
+def test_callback_runs_until_its_jobs_correction_starts(shop, is_claimed, expected):
+    async def claim():
+        worker = await shop.app.ledger.register_worker("busy", [("export", 1)])
+        assert (await shop.app.ledger.claim(worker, [("export", 1)], LaneDemand(1), 600_000_000)).leases
+
+    shop.app.correct(fail_with_paused_callback(shop).id, {"report": 2}, reason="fixed")
+    if is_claimed:
+        asyncio.run(claim())
+    shop.app.pause(handler="export", reason="wait")
+    assert run_callbacks(shop) == expected

@@ -60,7 +60,7 @@ class JobOptions(NamedTuple):
     callbacks: tuple[str, ...] | None = None
     """The failure callbacks that this job is or descends from. Its own failure enqueues none of them again."""
     failure: str | None = None
-    """In a failure callback, a JSON object with the fields of ``Failure`` and the failed job's envelope version."""
+    """In a failure callback, a JSON object with the fields of ``Failure``, ``envelope_version`` and ``generation``."""
     expires: Expiry | None = None
 
     @property

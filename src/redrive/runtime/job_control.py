@@ -16,7 +16,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.progress import ProgressWriter
-lazy from redrive.ledger.lifecycle import close
+lazy from redrive.ledger.lifecycle import close, failure_callbacks
 lazy from redrive.ledger.limits import limit_scopes
 lazy from redrive.ledger.tables.pools import expiry_time
 lazy from redrive.runtime import checkpoint_store
@@ -104,6 +104,10 @@ class LedgerJobControl:
         ledger = self._app.ledger
         expires_at = ledger.read_sync(lambda tx: expiry_time(tx, lease.seq))
         return expires_at is not None and expires_at <= max(lease.started_at, ledger.estimate())
+
+    def superseded(self, failure: str) -> bool:
+        """Return whether the job that a failure callback handles has been attempted again. Queries the ledger."""
+        return self._app.ledger.read_sync(lambda tx: failure_callbacks.is_superseded(tx, failure))
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         """Return the transaction callback that records the outcome and duration of the leased attempt."""

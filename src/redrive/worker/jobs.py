@@ -26,6 +26,7 @@ from redrive.domain.job_options import RetryOn, earliest_expiry_of, options_of
 from redrive.domain.outcome import (
     DELIVERED,
     EXPIRED,
+    NO_OP,
     OWN_FAULT,
     SUCCESS,
     THROTTLED,
@@ -241,7 +242,11 @@ class JobHandler:
     async def execute(self, lease: Lease, guard: LeaseGuard, call: Call | None = None) -> Outcome | None:
         """Run one attempt. ``call`` replaces calling the function in this process."""
         call = call or self._call
-        failure = None if lease.options is None else self._failure_of(lease)
+        failure = None
+        if (stored := options_of(lease.options).failure) is not None:
+            if self.enforces_timeouts and await to_daemon_thread(self.control.superseded, stored):
+                return NO_OP
+            failure = self._failure_of(lease, stored)
         try:
             payload = (
                 self.decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
@@ -279,11 +284,10 @@ class JobHandler:
             if context._has_progress:
                 await self.control.flush_progress(lease)
 
-    def _failure_of(self, lease: Lease) -> Failure | None:
+    def _failure_of(self, lease: Lease, stored: str) -> Failure:
         """Return the failure that a callback handles. It runs even if the payload is the reason for that failure."""
-        if (stored := options_of(lease.options).failure) is None:
-            return None
         fields = json.loads(stored)
+        del fields["generation"]
         version, decoders = fields.pop("envelope_version"), self.peers.get(fields["task"], self).decoders
         try:
             arguments = decoders.decode(version, lease.content_type, lease.payload, lease.payload_hash)

@@ -46,6 +46,21 @@ def enqueue_callback(
     record_transition(tx, now, seq, kind, generation, fence, callback, reason=reason)
 
 
+def is_superseded(tx: Tx, failure: str) -> bool:
+    """Return whether the job in a callback's ``failure`` option, or its correction, has started an attempt since."""
+    fields = json.loads(failure)
+    return _has_attempt_after(tx, fields["delivery_id"], fields["generation"])
+
+
+def _has_attempt_after(tx: Tx, job_id: str, generation: int) -> bool:
+    for seq, _ in tx.rows(sql("successor_seqs"), (identity.from_text("dlv", job_id),)):
+        if tx.rows(sql("callback_job_attempted"), (seq, generation))[0][0]:
+            return True
+        for (correction,) in tx.rows(sql("successor_correction"), (seq,)):
+            return _has_attempt_after(tx, correction, -1)
+    return False
+
+
 def _insert(tx: Tx, now: int, seq: int, generation: int, callback: str, options: JobOptions) -> str:
     """Insert the callback's job, wake the workers after the commit, and return the job's ID."""
     ((job_id, tenant, scope, queued_at, payload, payload_hash, content_type, *facts),) = tx.rows(
@@ -78,7 +93,7 @@ def _insert(tx: Tx, now: int, seq: int, generation: int, callback: str, options:
             metadata=options.metadata,
             swept_tenant=options.swept_tenant,
             callbacks=(*(options.callbacks or ()), callback),
-            failure=json.dumps(failure),
+            failure=json.dumps({**failure, "generation": generation}),
             expires=Expiry(),  # never, even if its handler has the option
         )
     )

@@ -14,3 +14,9 @@ WHERE d.seq = $1::bigint
 -- name: callback_handler
 -- The settings of a callback's new jobs. An earlier release registered no pool or priority. $1 handler
 SELECT envelope_version, policy_version, pool, coalesce(priority, 2) FROM {schema}.handler WHERE handler = $1::text
+
+-- name: callback_job_attempted
+-- Whether a job has started an attempt in a later generation. $1 seq $2 generation
+SELECT EXISTS (SELECT 1 FROM {schema}.attempt WHERE seq = $1::bigint AND generation > $2::integer)
+    OR EXISTS (SELECT 1 FROM {schema}.delivery_state
+               WHERE seq = $1::bigint AND disposition + 0 = 1 AND generation > $2::integer)
