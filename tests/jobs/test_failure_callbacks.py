@@ -310,3 +310,30 @@ def test_callback_runs_until_its_jobs_correction_starts(shop, is_claimed, expect
         asyncio.run(claim())
     shop.app.pause(handler="export", reason="wait")
     assert run_callbacks(shop) == expected
+
+
+def test_chain_that_its_callback_restarts_keeps_the_callback(shop):
+    @shop.app.task(name="restart")
+    def restart(run: int) -> None:
+        poll.enqueue(run + 1)
+
+    @shop.app.task(name="poll", on_failure=restart)
+    def poll(run: int) -> None:
+        shop.calls.append(run)
+        if run in (0, 2):
+            raise Permanent("rejected")
+        if run < 4:
+            poll.enqueue(run + 1)
+
+    poll.enqueue(0)
+    shop.work()
+    assert shop.calls == [0, 1, 2, 3, 4]
+
+
+def test_loop_through_another_task_ends(shop):
+    shop.app.handler("again")(lambda ctx, payload: shop.app.enqueue("prepare").id)
+    shop.app.handler("prepare")(lambda ctx, payload: shop.calls.append(shop.export.enqueue().id))
+    shop.register(on_failure="again").enqueue()
+    shop.work()
+    (descendant,) = shop.calls
+    assert "callback_skipped" in shop.history(descendant)

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.handlers import ALERT, QUEUE_PREFIX, WEBHOOK
 from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit
-from redrive.domain.pools import DEFAULT_POOL, check_pool
+from redrive.domain.pools import DEFAULT_POOL, check_pool, is_django_queue
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadInvalid
@@ -57,8 +57,8 @@ class JobOptions(NamedTuple):
     swept_tenant: str | None = None
     """The tenant whose rows a sweep's job concerns, if the job is stored under another name."""
     on_failure: str | None = None
-    callbacks: tuple[str, ...] | None = None
-    """The failure callbacks that this job is or descends from. Its own failure enqueues none of them again."""
+    callbacks: tuple[tuple[str, str], ...] | None = None
+    """The failure callbacks that this job is or descends from, each with its failed task. They are not repeated."""
     failure: str | None = None
     """In a failure callback, a JSON object with the fields of ``Failure``, ``envelope_version`` and ``generation``."""
     expires: Expiry | None = None
@@ -72,6 +72,14 @@ class JobOptions(NamedTuple):
     def for_new_call(self) -> JobOptions:
         """The options that a replacement can inherit. It descends from its own caller's failure callbacks."""
         return self._replace(callbacks=None)
+
+    def callbacks_for_children(self, handler: str) -> tuple[tuple[str, str], ...]:
+        """Return the ``callbacks`` of the work that this job of ``handler`` enqueues.
+
+        Once the failed task itself enqueues work, its chain has moved on, and may need the callback again. A Django
+        queue's handler runs many tasks, so its name does not show that.
+        """
+        return tuple((name, task) for name, task in self.callbacks or () if task != handler or is_django_queue(task))
 
     def over(self, earlier: JobOptions) -> JobOptions:
         """Return these options, with those of an ``earlier`` job in place of the unset ones."""
@@ -209,6 +217,8 @@ def _parse_options(text: str) -> tuple[JobOptions, int]:
     options = JobOptions._make(tuple(value) if isinstance(value, list) else value for value in values)
     if options.expires is not None:
         options = options._replace(expires=Expiry(*options.expires))
+    if options.callbacks is not None:
+        options = options._replace(callbacks=tuple((callback, task) for callback, task in options.callbacks))
     return options, fields["priority"]
 
 

@@ -494,7 +494,7 @@ class Producer(SubmitMixin):
         if (parent_job := own_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
-            if callbacks := options_of(parent_job._lease.options).callbacks:
+            if callbacks := options_of(parent_job._lease.options).callbacks_for_children(parent_job.handler):
                 items = [
                     item.with_options((item.options or NO_OPTIONS)._replace(callbacks=callbacks)) for item in items
                 ]

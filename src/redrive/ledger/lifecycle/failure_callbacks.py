@@ -32,7 +32,7 @@ def enqueue_callback(
     If the ledger rejects the callback, the dead letter is still made. A transient error, such as a lost connection,
     propagates, so that both are written again.
     """
-    if callback in (options.callbacks or ()):
+    if callback in dict(options.callbacks or ()):
         kind, reason = "callback_skipped", "it led to this job, so it could repeat forever"
     else:
         try:
@@ -92,7 +92,7 @@ def _insert(tx: Tx, now: int, seq: int, generation: int, callback: str, options:
             pool=pool,
             metadata=options.metadata,
             swept_tenant=options.swept_tenant,
-            callbacks=(*(options.callbacks or ()), callback),
+            callbacks=(*(options.callbacks or ()), (callback, failure["task"])),
             failure=json.dumps({**failure, "generation": generation}),
             expires=Expiry(),  # never, even if its handler has the option
         )
