@@ -10,7 +10,9 @@ from tests.support.reads_support import LEDGERS, ledger_location, opened
 from redrive import InvalidInput, JobCancelled, JobSpec, Permanent, Policy, Redrive, Retry, Snooze
 from redrive.domain.units import SECOND
 from redrive.health.metrics import parse_metrics
+from redrive.ledger.queries.timeline import resolve_seq
 from redrive.ledger.records import format_iso
+from redrive.ledger.tables.pools import expiry_time
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 
@@ -149,10 +151,9 @@ def test_max_age_does_not_dead_letter_a_job_that_can_expire(shop):
     assert (shop.calls, shop.is_expired(job), shop.expired_totals()) == (["in time"], True, {"ping": 1})
 
 
-def test_new_work_is_not_merged_into_a_job_that_is_about_to_expire(shop):
+def test_new_work_is_not_merged_into_a_job_that_has_expired(shop):
     old = shop.app.enqueue("ping", 1, key="k", if_pending="keep")
-    assert not shop.app.enqueue("ping", 1, key="k", if_pending="keep").created
-    shop.wait(19)
+    shop.wait(20)
     assert shop.app.enqueue("ping", 1, key="k", if_pending="keep").created
     shop.wait(2)
     shop.work()
@@ -170,12 +171,25 @@ def test_debounce_moves_the_expiry_with_the_due_time(shop):
     assert (shop.calls, len(jobs)) == ([1], 1)
 
 
-def test_replacement_inherits_the_expiry(shop):
-    shop.app.enqueue("plain", 1, key="k", if_pending="replace", expires="20s")
-    job = shop.app.enqueue("plain", 2, key="k", if_pending="replace")
-    shop.wait(21)
-    shop.reap()
-    assert shop.is_expired(job)
+def test_merged_job_gets_the_later_expiry(shop):
+    short, long, never = {"expires": "20s"}, {"expires": "60s"}, {}
+    at = {"expires": shop.now() + timedelta(seconds=70)}
+    pairs = [(short, short, 30), (short, long, 70), (long, short, 60), (short, at, 70), (at, short, 70)]
+    pairs += [(short, never, None), (never, short, None)]
+    cases = [(*way, *pair) for way in [("keep", 1), ("replace", 1), ("replace", 2)] for pair in pairs]
+    start = shop.clock()
+    for key, (mode, _, first, _, _) in enumerate(cases):
+        shop.app.enqueue("plain", 1, key=key, if_pending=mode, **first)
+    shop.wait(10)
+    for key, (mode, payload, first, second, seconds) in enumerate(cases):
+        job = shop.app.enqueue("plain", payload, key=key, if_pending=mode, **second)
+        expires_at = shop.app.ledger.read_sync(lambda tx, job=job: expiry_time(tx, resolve_seq(tx, job.id)))
+        is_restarted = payload == 2 and first is long
+        assert job.created == (payload == 2)
+        assert expires_at == (seconds and start + (70 if is_restarted else seconds) * SECOND), cases[key]
+    shop.wait(25)
+    shop.work()
+    assert len(shop.calls) == len(cases) - 3
 
 
 def test_expiry_that_no_job_could_meet_is_refused(shop):
@@ -189,7 +203,6 @@ def test_expiry_that_no_job_could_meet_is_refused(shop):
         {"expires": soon, "delay": "2m"},
         {"expires": soon, "at": soon},
         {"expires": soon, "key": "d", "debounce": "2m"},
-        {"key": "k", "if_pending": "reschedule", "delay": "2m"},
     ):
         with pytest.raises(InvalidInput) as refusal:
             shop.app.enqueue("plain", **options)

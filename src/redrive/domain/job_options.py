@@ -41,6 +41,10 @@ class Expiry(NamedTuple):
     after_us: int | None = None
     at: int | None = None
 
+    def time(self, due_at: int) -> int | None:
+        """Return when a job that is due at ``due_at`` expires, or None if it never does."""
+        return self.at if self.after_us is None else due_at + self.after_us
+
 
 class JobOptions(NamedTuple):
     """One job's options. None means that the option is not set."""

@@ -9,7 +9,7 @@ from typing import get_args
 
 from tests.docs.combinations.scenario import POLICY, SUBJECT
 
-from redrive.domain.job_options import options_of
+from redrive.domain.job_options import Expiry, options_of
 from redrive.domain.pending import IfPending
 from redrive.domain.sensitive import is_encrypted
 from redrive.domain.units import MINUTE
@@ -107,7 +107,7 @@ class Expires(Option):
     def applies(self, scenario):
         delivery = scenario.run.delivery
         options = scenario.app.ledger.read_sync(lambda tx: stored_options(tx, resolve_seq(tx, delivery)))
-        return scenario.view.generation == 0 and options_of(options).expires.after_us is not None
+        return scenario.view.generation == 0 and options_of(options).expires != Expiry()
 
 
 class Key(Option):

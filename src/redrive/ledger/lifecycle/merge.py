@@ -21,7 +21,7 @@ from redrive.domain.delivery import (
     ReasonCode,
 )
 from redrive.domain.identity import to_text
-from redrive.domain.job_options import NO_OPTIONS, early_expiry_error, options_of
+from redrive.domain.job_options import NO_OPTIONS, Expiry, early_expiry_error, options_of
 from redrive.domain.limits import paused_us
 from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming, changed_payload_error
@@ -34,6 +34,7 @@ from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.legacy_keys import first_stored_id, may_be_legacy_encoding
 from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.pools import expiry_time
 from redrive.ledger.tx import Tx
 
 Insert = Callable[[EnqueueRequest], list[EnqueueResult]]
@@ -129,9 +130,9 @@ class _Merger:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
-            expires = (item.options or NO_OPTIONS).over(options_of(pending.options)).expires
-            is_timed = merge.mode is not MergeMode.KEEP and not pending.attempted
-            if is_timed and expires and expires.at is not None and expires.at <= timing.due_at:
+            own_expiry, is_timed = (item.options or NO_OPTIONS).expires, merge.mode is not MergeMode.KEEP
+            expires_at = own_expiry and own_expiry.time(max(timing.due_at if is_timed else due_at, now))
+            if not pending.attempted and is_timed and expires_at is not None and expires_at <= timing.due_at:
                 raise early_expiry_error()
             if merge.mode is not MergeMode.KEEP and self._changes(pending, item):
                 result = self._replace(Succession.REPLACEMENT, pending, item, timing, now)
@@ -141,7 +142,9 @@ class _Merger:
             else:
                 if timing != current:
                     self._apply_timing(pending, current, timing, merge.mode, now)
+                self._extend_expiry(pending, pending.seq, expires_at)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
+            self._extend_expiry(pending, result.seq, expires_at)
             if merge.mode is MergeMode.RESCHEDULE and pending.attempted and due_at > now:  # a recovery keeps this time
                 entry = ("rescheduled", None, merge.mode.value, timing.due_at, 0)
                 self.tx.run(sql("pending_job_note"), (result.seq, ledger_now(self.tx, now), *entry))
@@ -164,9 +167,9 @@ class _Merger:
         return results
 
     def _changes(self, job: _PendingJob, item: NewDelivery) -> bool:
-        """Return whether a call sets anything that differs from the pending job, other than the due time."""
-        options = options_of(job.options)
-        if _content(job) != _content(item) or (item.options or NO_OPTIONS).over(options.for_new_call) != options:
+        """Return whether a call sets anything that differs from the pending job, other than its times."""
+        options, given = options_of(job.options), (item.options or NO_OPTIONS)._replace(expires=None)
+        if _content(job) != _content(item) or given.over(options.for_new_call) != options:
             return True
         if item.ordering is None:
             return False
@@ -190,7 +193,7 @@ class _Merger:
             can_merge = job.disposition == Disposition.WAITING and not is_expiring
             if (
                 can_merge
-                and not self._expires_soon(job, now)
+                and not self._has_expired(job, now)
                 and not self._is_incomparable_retry(job, item)
                 and self.tx.rows(sql("pending_job_lock"), (job.seq,))
             ):
@@ -199,10 +202,15 @@ class _Merger:
                 return self._read_job(job.seq)
         return None
 
-    def _expires_soon(self, job: _PendingJob, now: int) -> bool:
-        """Return whether a job is in the last quarter of its ``expires``, so that new work could expire with it."""
-        rows = self.tx.rows(sql("job_expiry"), (job.seq,)) if options_of(job.options).expires else ()
-        return any(at is not None and at - now <= (at - due_at) // 4 for at, due_at in rows)
+    def _has_expired(self, job: _PendingJob, now: int) -> bool:
+        expires_at = expiry_time(self.tx, job.seq) if options_of(job.options).expires else None
+        return expires_at is not None and expires_at <= now
+
+    def _extend_expiry(self, pending: _PendingJob, seq: int, expires_at: int | None) -> None:
+        """Give the pending job, or its successor, the call's expiry if that is later. None is the latest."""
+        current = expiry_time(self.tx, seq) if options_of(pending.options).expires else None
+        if current is not None and (expires_at is None or expires_at > current):
+            self.tx.run(sql("expiry_set"), (seq, expires_at))
 
     def _is_incomparable_retry(self, job: _PendingJob, item: NewDelivery) -> bool:
         """Return whether ``keep`` meets an attempted legacy job with another hash, which needs a new job beside it.
@@ -256,6 +264,8 @@ class _Merger:
             tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason, code=code
         )
         draft = item._replace(available_at=timing.due_at)
+        if item.options and item.options.expires:  # the successor starts with the pending job's expiry
+            draft = draft.with_options(item.options._replace(expires=options.expires or Expiry()))
         result = create_successor(tx, kind, predecessor, draft, lambda new: self.store(new)[0])
         entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at, 0)
         tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))

@@ -18,6 +18,14 @@ FROM (
                     WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted')
 ) AS job
 
+-- name: expiry_set (postgres)
+-- Postpone a job's expiry. Its earliest_expiry and its next check remain valid. $1 seq $2 time, or null for never
+UPDATE {schema}.job_options SET options = jsonb_set(options::jsonb, '{expires}', jsonb_build_array(NULL, $2::bigint))::text
+WHERE seq = $1::bigint
+
+-- name: expiry_set (sqlite)
+UPDATE job_options SET options = json_set(options, '$.expires', json_array(NULL, ?2)) WHERE seq = ?1
+
 -- name: expiry_checks
 -- The jobs whose check is due: seq, state, whether no attempt has ended, category and handler. $1 now $2 limit
 SELECT s.seq, s.disposition, s.fence = s.deferrals + s.disposition, s.last_category,

@@ -13,6 +13,7 @@ DECLARE
                  json_populate_record(NULL::{schema}.delivery_kind, (part ->> 'kinds')::json -> 0);
   of_key       constant bytea := {schema}.stored_pending_key(part -> 'merge');
   merge_mode   constant text := part #>> '{merge, mode}';
+  own_expiry   constant json := ((part ->> 'options')::json #>> '{0, 1}')::json -> 'expires';
   started_at   constant timestamptz := clock_timestamp();
   has_waited   boolean;
   key_row      record;
@@ -28,6 +29,7 @@ DECLARE
   requested_at bigint;
   new_due      bigint;
   new_end      bigint;
+  expiry_at    bigint;
   successor    jsonb;
 BEGIN
   {statement pending_key_lock(of_key)} INTO key_row;
@@ -49,7 +51,7 @@ BEGIN
     CONTINUE WHEN NOT job.is_blocked AND job.due_at <= now_us
       AND {schema}.credited_deadline(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
     IF strpos(job.options, '"expires"') > 0 THEN
-      CONTINUE WHEN (SELECT e.expires_at - now_us <= (e.expires_at - e.due_at) / 4 FROM ({statement job_expiry(job_seq)}) e);
+      CONTINUE WHEN (SELECT e.expires_at <= now_us FROM ({statement job_expiry(job_seq)}) e);
     END IF;
     IF has_waited AND job.due_at <= now_us THEN
       -- Claims skip locked rows. Leave a gap, or producers that queue for this key would keep its job from starting.
@@ -97,8 +99,9 @@ BEGIN
     new_due := greatest(job.due_at, requested_at);
   END IF;
 
-  IF merge_mode <> 'keep' AND NOT job.attempted AND new_due >= (coalesce(
-      ((part ->> 'options')::json #>> '{0, 1}')::json -> 'expires', job.options::json -> 'expires') ->> 1)::bigint THEN
+  expiry_at := coalesce((own_expiry ->> 1)::bigint, (own_expiry ->> 0)::bigint
+                        + greatest(CASE merge_mode WHEN 'keep' THEN requested_at ELSE new_due END, now_us));
+  IF merge_mode <> 'keep' AND NOT job.attempted AND expiry_at <= new_due THEN
     PERFORM {schema}.reject_call('early_expiry');
   END IF;
   IF merge_mode <> 'keep' OR (job.fence > 0 AND job.payload_hash = decode(part ->> 'hashes', 'hex')) THEN
@@ -107,6 +110,9 @@ BEGIN
   IF successor IS NULL THEN
     IF (new_due, new_end) <> (job.due_at, credited_end) THEN
       PERFORM {schema}.retime_pending(job, credited_end, new_due, new_end, merge_mode, part ->> 'producer', now_us);
+    END IF;
+    IF strpos(job.options, '"expires"') > 0 THEN
+      PERFORM {schema}.extend_expiry(job.seq, expiry_at);
     END IF;
     -- Record the duplicate.
     SELECT s.*, NULL::text AS replaced, job.seq AS matched_seq INTO stored
@@ -131,12 +137,24 @@ BEGIN
     replaced_at := {schema}.clock_us();
     {statement pending_job_note(stored.seq, replaced_at, 'replaces', CASE WHEN job.attempted THEN 'attempted' END, old_id,
                                 new_end, 0)};
+    IF strpos(job.options, '"expires"') > 0 THEN
+      PERFORM {schema}.extend_expiry(stored.seq, expiry_at);
+    END IF;
     IF merge_mode = 'reschedule' AND job.attempted AND requested_at > now_us THEN
       {statement pending_job_note(stored.seq, replaced_at, 'rescheduled', NULL, merge_mode, new_due, 0)};
     END IF;
   END;
   {statement pending_key_set(of_key, stored.seq, to_jsonb(unfinished), key_row.first_at)};
   RETURN stored;
+END
+$$;
+
+-- Give a job this expiry if it is later than its own. Null is the latest.
+CREATE OR REPLACE FUNCTION {schema}.extend_expiry(job_seq bigint, expiry_at bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF (SELECT e.expires_at < coalesce(expiry_at, e.expires_at + 1) FROM ({statement job_expiry(job_seq)}) e) THEN
+    {statement expiry_set(job_seq, expiry_at)};
+  END IF;
 END
 $$;
 
@@ -166,8 +184,8 @@ CREATE OR REPLACE FUNCTION {schema}.replacement(part jsonb, draft {schema}.deliv
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
   old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority' - 'earliest_expiry';
-  new_options  jsonb := old_options - 'callbacks'  -- they describe where a call came from
-                        || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
+  own_options  constant jsonb := coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
+  new_options  jsonb := old_options - 'callbacks' || own_options - 'expires';  -- callbacks describe where a call came from
   new_ordering jsonb := nullif(part #> '{orderings, 0}', 'null');
   old_place    bigint;
   keeps_order  boolean;
@@ -178,6 +196,9 @@ DECLARE
 BEGIN
   IF is_unchanged AND new_ordering IS NULL AND job.fence = 0 THEN
     RETURN NULL;
+  END IF;
+  IF own_options ? 'expires' THEN  -- the successor starts with the pending job's expiry
+    new_options := '{"expires": [null, null]}' || new_options;
   END IF;
   IF job.is_ordered THEN
     SELECT jsonb_build_object('lock', max(m.name) FILTER (WHERE m.key_id & 1 = 0),
@@ -242,4 +263,4 @@ BEGIN
 END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.merge_job, {schema}.credited_deadline, {schema}.replacement,
-  {schema}.retime_pending TO PUBLIC;
+  {schema}.retime_pending, {schema}.extend_expiry TO PUBLIC;
