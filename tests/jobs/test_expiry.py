@@ -301,3 +301,27 @@ def test_expired_job_works_with_pools_and_is_erased_if_sensitive(shop):
         shop.reap()
         assert shop.is_expired(job)
         assert shop.harness.ask("SELECT length(payload) FROM @delivery")[0][0] == 0
+
+
+def test_recovery_reports_an_expired_job_as_expired(shop):
+    job = shop.app.enqueue("ping")
+    shop.wait(21)
+    shop.reap()
+    assert shop.app.plans.preview(Selection(deliveries=(job.id,))).left_out == {"expired": 1}
+
+
+def test_call_with_expires_none_never_expires(shop):
+    shop.work()
+    shop.app.enqueue("ping", "kept", expires=None)
+    shop.wait(60)
+    shop.work()
+    assert shop.calls == ["kept"]
+
+
+def test_repeat_of_a_call_after_its_expiry_is_a_duplicate(shop):
+    expires = shop.now() + timedelta(seconds=5)
+    job = shop.app.enqueue("plain", key="k", expires=expires)
+    shop.wait(10)
+    repeat, late = (shop.app.enqueue("plain", key=key, expires=expires) for key in ("k", "new"))
+    shop.work()
+    assert (repeat.id, repeat.created, shop.is_expired(late), shop.calls) == (job.id, False, True, [])

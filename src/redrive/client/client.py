@@ -14,13 +14,13 @@ from redrive.client.remote import remote, remote_service
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import UnsetPriority, check_options
+from redrive.domain.job_options import NEVER, UnsetPriority, check_options
 from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.domain.policy import policy_table
-from redrive.domain.selectors import without_none
+from redrive.domain.selectors import OMITTED, without_none
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
@@ -334,7 +334,9 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
     if isinstance(spec.expires, datetime):
         utc_us(spec.expires, "expires")  # refuses a time without a zone
         timing["expires"] = _encode_time(spec.expires)
-    elif spec.expires is not None:
+    elif spec.expires in (None, NEVER):
+        timing["expires"] = NEVER
+    elif spec.expires is not OMITTED:
         timing["expires"] = f"{duration_us(spec.expires, 'expires')}us"
     options = check_options(spec.pool, spec.timeout, spec.retry_on, spec.metadata, spec.on_failure)
     fields = {

@@ -107,6 +107,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ),
     ExclusionReason.UNDER_WAY: ("Still waiting or running", "No action needed"),
     ExclusionReason.DELIVERED: ("Already delivered", "No action needed"),
+    ExclusionReason.EXPIRED: ("Expired before they started", "Enqueue them again if still needed"),
     ExclusionReason.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
     ExclusionReason.POSSIBLE_COPY: (
         "May have been imported twice",

@@ -23,6 +23,8 @@ MAX_RETRY_ON: Final = 50
 _MAX_CLASS_NAME: Final = 200
 _MAX_CACHED_CHARS: Final = 16_384
 _MAIN: Final = "__main__."
+NEVER: Final = "never"
+"""The form of ``expires=None`` in REST and the CLI."""
 
 RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
 """Exception classes, or their names as a traceback prints them."""
@@ -136,11 +138,11 @@ def check_expires_duration(expires: Any, param: str = "expires") -> int:
 
 def check_expires(expires: object, due_at: int) -> Expiry:
     """Validate the ``expires`` of a job that is due at ``due_at``, or raise :class:`InvalidInput`."""
+    if expires in (None, NEVER):
+        return Expiry()
     if not isinstance(expires, datetime):
         return Expiry(after_us=check_expires_duration(expires))
-    if (expires_at := utc_us(expires, "expires")) <= due_at:
-        raise early_expiry_error()
-    if expires_at - due_at > TEN_YEARS:
+    if (expires_at := utc_us(expires, "expires")) - due_at > TEN_YEARS:
         raise InvalidInput("expires is more than ten years after the job's due time", param="expires")
     return Expiry(at=expires_at)
 

@@ -56,6 +56,8 @@ class ExclusionReason(enum.StrEnum):
     """The requested delivery is still waiting or running."""
     DELIVERED = "delivered"
     """The requested delivery has already been delivered."""
+    EXPIRED = "expired"
+    """The requested job had not started by its ``expires``."""
     CLOSED = "closed"
     """The requested delivery was cancelled, resolved, or deleted by ledger retention."""
     POSSIBLE_COPY = "possible_copy"

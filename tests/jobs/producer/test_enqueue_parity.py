@@ -144,6 +144,7 @@ def test_every_way_sets_the_expiry(ways):
     time = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     for name, enqueue in functions.items():
         assert "expires unless" in next_step(enqueue(expires="1h")), name
+        assert "expires" not in next_step(enqueue(expires="never" if name in ("api", "cli") else None)), name
         for expires in (time, time - timedelta(days=2)):
             value = expires.isoformat() if name in ("api", "cli") else expires
             if expires == time:

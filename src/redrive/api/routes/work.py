@@ -114,6 +114,8 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
         if job.policy is not None:
             fields["policy"] = _to_policy(job.policy)
         fields["key"] = idempotency_key(job.key, fields.pop("unique"), "key")
+        if job.expires is None:
+            del fields["expires"]
         return JobSpec(**fields)
 
     return to_spec

@@ -50,6 +50,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "are still waiting or running: to skip their backoff, run redrive recover with the same IDs"
     ),
     ExclusionReason.DELIVERED: "were delivered",
+    ExclusionReason.EXPIRED: "expired before they started: enqueue them again if they are still needed",
     ExclusionReason.CLOSED: "were cancelled or discarded",
     ExclusionReason.POSSIBLE_COPY: (
         "may have been imported twice: to replay them, select them with --category possible_copy"

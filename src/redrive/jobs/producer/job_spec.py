@@ -24,6 +24,7 @@ from redrive.domain.job_options import (
     check_expires,
     check_options,
     check_priority,
+    early_expiry_error,
 )
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
@@ -31,6 +32,7 @@ from redrive.domain.payload_size import payload_limit
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy, omitted_fields
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
+from redrive.domain.selectors import OMITTED
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, UnknownHandler
 from redrive.worker.parent_tenant import parent_tenant
@@ -117,7 +119,7 @@ class JobSpec:
         on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
             the handler's.
         expires: End the job as ``no_op`` unless it starts by this timezone-aware time, or within this duration of
-            its due time, such as ``"20s"``. Defaults to the handler's.
+            its due time, such as ``"20s"``. None means never. Defaults to the handler's.
         sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
             succeeds or is cancelled. False does not override a sensitive handler.
     """
@@ -143,7 +145,7 @@ class JobSpec:
     retry_on: RetryOn | None = field(default=None, kw_only=True)
     metadata: Mapping[str, Any] | None = field(default=None, kw_only=True)
     on_failure: NamedTask | str | None = field(default=None, kw_only=True)
-    expires: float | timedelta | str | datetime | None = field(default=None, kw_only=True)
+    expires: float | timedelta | str | datetime | None = field(default=OMITTED, kw_only=True)
     sensitive: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
@@ -214,9 +216,8 @@ def prepare_job(
         possible_ids=possible_ids,
     )
     delivery = _apply_options(spec, known, delivery)
-    if spec.expires is not None:
-        due_at = clock() + delivery.delay_us if delivery.available_at is None else delivery.available_at
-        delivery = _with_expiry(delivery, check_expires(spec.expires, due_at))
+    if spec.expires is not OMITTED:
+        delivery = _with_expiry(delivery, _own_expiry(spec, delivery, clock()))
     elif known is not None and known.expires_us is not None:
         delivery = _with_expiry(delivery, Expiry(known.expires_us))
     if spec.sensitive is not False or (known is not None and known.is_sensitive):
@@ -235,6 +236,16 @@ def _encrypted(
     encrypt = encrypt if known is None else known.encrypt
     assert encrypt is not None
     return encrypt(delivery)
+
+
+def _own_expiry(spec: JobSpec, delivery: NewDelivery, now: int) -> Expiry:
+    """Validate a call's ``expires``. With an idempotency key it may have passed, because the call may be a repeat."""
+    due_at = now + delivery.delay_us if delivery.available_at is None else delivery.available_at
+    expiry = check_expires(spec.expires, due_at)
+    may_be_repeat = spec.key is not UNIQUE and delivery.merge is None
+    if expiry.at is not None and expiry.at <= due_at and not (may_be_repeat and expiry.at <= now):
+        raise early_expiry_error()
+    return expiry
 
 
 def _with_expiry(delivery: NewDelivery, expiry: Expiry) -> NewDelivery:
@@ -305,7 +316,7 @@ def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
     destination = policy if isinstance(policy, str) else ""
-    expires = None if schedule.expires_us is None else timedelta(microseconds=schedule.expires_us)
+    expires = OMITTED if schedule.expires_us is None else timedelta(microseconds=schedule.expires_us)
     return JobSpec(schedule.handler, payload, key, schedule.tenant, destination=destination, expires=expires)
 
 

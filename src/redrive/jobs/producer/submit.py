@@ -11,6 +11,7 @@ from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
+from redrive.domain.selectors import OMITTED
 from redrive.domain.values import tenant_name
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.jobs.producer.results import Job, Publication
@@ -55,7 +56,7 @@ class SubmitMixin(ReportsWrongTypes):
         retry_on: RetryOn | None = None,
         metadata: Mapping[str, Any] | None = None,
         on_failure: NamedTask | str | None = None,
-        expires: float | timedelta | str | datetime | None = None,
+        expires: float | timedelta | str | datetime | None = OMITTED,
         sensitive: bool = False,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
@@ -96,7 +97,7 @@ class SubmitMixin(ReportsWrongTypes):
             on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
                 the handler's.
             expires: End the job as ``no_op`` unless it starts by this timezone-aware time, or within this duration of
-                its due time, such as ``"20s"``. Defaults to the handler's.
+                its due time, such as ``"20s"``. None means never. Defaults to the handler's.
             sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
                 succeeds or is cancelled. False does not override a sensitive handler.
 

@@ -341,7 +341,10 @@ def non_dead_deliveries(
         if seq in dead:
             continue
         view = timeline.load_delivery(tx, seq) if tx.rows(sql("stands"), (seq,)) else None
-        yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, ExclusionReason.CLOSED), view
+        if view is not None and (view.disposition, view.last_category) == (Disposition.NO_OP.label, Category.EXPIRED):
+            yield ExclusionReason.EXPIRED, view
+        else:
+            yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, ExclusionReason.CLOSED), view
 
 
 def check_names(tx: Tx, selection: Selection, actor: str) -> None:

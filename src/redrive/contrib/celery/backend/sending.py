@@ -22,6 +22,7 @@ from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.ordering import key_name
 from redrive.domain.payload_size import SizeLimit
+from redrive.domain.selectors import OMITTED
 from redrive.domain.sensitive import is_encrypted
 from redrive.jobs.producer.job_spec import JobSpec, with_parent_tenant
 from redrive.ledger.base import EnqueueRequest
@@ -87,7 +88,7 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any]) -> JobSpec:
         policy=(bridge.app._registered_policy(handler) if task is None else None) or policy_of(task),
         pool=find_pool(bridge.celery, payload),
         timeout=None if time_limit == getattr(task, "time_limit", None) else time_limit or None,
-        expires=expires if can_expire else None,
+        expires=expires if can_expire else OMITTED,
         on_failure=CELERY_FAILURE_CALLBACK if is_observed else None,  # makes the ledger report the job's cancellation
         # A workflow's next step carries a task's result, and its first step carries the arguments of all others.
         sensitive=(attempt is not None and attempt.is_sensitive) or any(map(bridge.is_sensitive, names)),
