@@ -325,3 +325,11 @@ def test_repeat_of_a_call_after_its_expiry_is_a_duplicate(shop):
     repeat, late = (shop.app.enqueue("plain", key=key, expires=expires) for key in ("k", "new"))
     shop.work()
     assert (repeat.id, repeat.created, shop.is_expired(late), shop.calls) == (job.id, False, True, [])
+
+
+def test_batch_callback_has_only_the_expiry_of_its_own_spec(shop):
+    shop.work()
+    shop.app.batch([], on_success=JobSpec("ping", "success"), on_complete=JobSpec("ping", "complete", expires="5s"))
+    shop.wait(60)
+    shop.work()
+    assert shop.calls == ["success"]

@@ -28,6 +28,7 @@ from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.selectors import OMITTED
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Conflict, InvalidInput
 from redrive.jobs.producer.batch_members import add_members
@@ -150,7 +151,17 @@ class BatchDraft:
             if spec is not None:
                 self._digest.update(f"\0{name}".encode())
                 self._plain_digest.update(f"\0{name}".encode())
-                self._callbacks[name] = callback_request(self._prepare([spec], name))
+                self._callbacks[name] = callback_request(self._prepare([self._without_default_expiry(spec)], name))
+
+    def _without_default_expiry(self, spec: JobSpec) -> JobSpec:
+        """Exempt a callback from its handler's ``expires``, because the batch would report success without it."""
+        if (
+            isinstance(spec, JobSpec)
+            and spec.expires is OMITTED
+            and self._producer._settings_of(spec.handler).expires_us
+        ):
+            return replace(spec, expires=None)
+        return spec
 
     def _spool_chunk(self, specs: list[JobSpec]) -> None:
         request = self._prepare(specs, "specs")
