@@ -143,7 +143,7 @@ def test_explanation_says_deliveries_do_not_expire_in_a_pause_that_freezes_expir
     pause(harness, ACME, None, stops_age=True)
     explanation = why(harness, delivery)
     assert codes(explanation) == ["paused"]
-    assert "do not expire" in explanation.text
+    assert "max_age is suspended" in explanation.text
 
 
 @pytest.mark.promise("why")

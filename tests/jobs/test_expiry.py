@@ -333,3 +333,15 @@ def test_batch_callback_has_only_the_expiry_of_its_own_spec(shop):
     shop.wait(60)
     shop.work()
     assert shop.calls == ["success"]
+
+
+def test_pause_warns_of_the_handlers_whose_jobs_still_expire(shop):
+    shop.work()
+    job = shop.app.enqueue("ping", tenant="acme")
+    assert shop.app.pause(handler="plain", reason="test").warnings == ()
+    for scope in ({"handler": "ping"}, {"tenant": "acme"}):
+        (warning,) = shop.app.pause(**scope, reason="test").warnings
+        assert "jobs of ping can expire" in warning
+    shop.wait(21)
+    shop.reap()
+    assert shop.is_expired(job)

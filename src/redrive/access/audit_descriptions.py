@@ -156,7 +156,7 @@ def _summary(entry: AuditEntry, names: Mapping[str, str], before: Any, after: An
 def _describe_change(action: str, before: Any, after: Any) -> str:
     if action == "gate.paused" and isinstance(after, dict):
         until = f"until {after.get('until') or 'resumed'}"
-        return until + (", deliveries do not expire" if after.get("age") == "stop" else "")
+        return until + (", max_age is suspended" if after.get("age") == "stop" else "")
     if action == "gate.resumed" and isinstance(before, dict):
         until = f" until {before['until']}" if before.get("until") else ""
         return f"was paused by {before.get('placed_by')}{until}"

@@ -34,7 +34,7 @@ def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     subject = limit_scope_text(pause.kind, pause.name, names)
     until = "resumed" if pause.until_at is None else f"{format_utc(pause.until_at)} ({format_ago(pause.until_at, now)})"
     since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
-    age = "; expiry is suspended" if pause.age == "stop" else ""
+    age = "; max_age is suspended, but jobs with expires still expire" if pause.age == "stop" else ""
     return f'{subject} is paused by {pause.actor} since {since} until {until}: "{pause.reason}"{age}'
 
 

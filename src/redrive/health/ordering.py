@@ -68,4 +68,4 @@ def describe_blocker(blocker: Blocker, now: int) -> str:
         state = "is waiting for a retry" if view.attempt else "is scheduled for later"
     else:
         state = "is due"
-    return f"blocked in {key} by {view.id}, which {state}; blocked deliveries do not expire"
+    return f"blocked in {key} by {view.id}, which {state}; max_age is suspended while blocked"

@@ -96,7 +96,7 @@ def test_active_pause_is_shown_in_status_and_list_commands(folder: Path) -> None
     assert pause["paused_at"] == created["paused_at"]
     text = ok("status").out
     assert mentions(text, "tenant default", "paused", "ada")
-    assert mentions(text, "why not", "resumed manually", "not expire")
+    assert mentions(text, "why not", "resumed manually", "still expire")
 
     items = {item["id"]: item["paused"] for item in ok("delivery", "list", "-o", "json").json["items"]}
     assert items == {delivery: True, unpaused: False}
@@ -109,7 +109,7 @@ def test_active_pause_is_shown_in_status_and_list_commands(folder: Path) -> None
     assert [entry["reason"] for entry in details["pauses"]] == ["why not"]
     assert mentions(details["explanation"], "paused:", at_start=True)
     assert mentions(details["explanation"], "tenant default", "ada")
-    assert "not expire" in details["explanation"]
+    assert "still expire" in details["explanation"]
     facts = ok("show", delivery).out
     assert "paused by ada" in facts
     assert "paused" in next(line for line in facts.splitlines() if line.startswith("state"))

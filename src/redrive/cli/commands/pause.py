@@ -46,7 +46,7 @@ def pause(session: CliSession, options: dict[str, Any], subject: Subject = None,
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 
     Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
-    no attempts or worker slots, and do not expire.
+    no attempts or worker slots. By default their max_age is suspended, but jobs with expires still expire.
 
     An unknown name is rejected, because a typo would pause nothing. Pass --as-is to pause a name that has no deliveries
     yet.

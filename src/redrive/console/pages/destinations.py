@@ -387,7 +387,7 @@ def _load_outlook(visit: UserContext) -> BacklogOutlook:
 
 
 def pause(visit: UserContext) -> Response:
-    """Pause the destination. Its deliveries do not expire while paused."""
+    """Pause the destination, which suspends its deliveries' ``max_age``."""
     _get_health(visit)
     reason, duration = visit.form.get("reason", ""), visit.form.get("until") or None
     visit.app.pause(destination=_destination_id(visit), as_is=True, duration=duration, reason=reason, actor=visit.actor)

@@ -99,7 +99,7 @@ def interrupt(visit: UserContext) -> Response:
 
 
 def pause(visit: UserContext) -> Response:
-    """Pause the handler. Its deliveries do not expire while paused."""
+    """Pause the handler, which suspends its deliveries' ``max_age``."""
     scope, duration = _limit_scope(visit), visit.form.get("until", "")
     reason = visit.form.get("reason", "")
     visit.app.pause(handler=scope.name, as_is=True, duration=duration or None, reason=reason, actor=visit.actor)

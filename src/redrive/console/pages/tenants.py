@@ -46,7 +46,7 @@ def set_limit(visit: UserContext) -> Response:
 
 
 def pause(visit: UserContext) -> Response:
-    """Pause the tenant. Its deliveries do not expire while paused."""
+    """Pause the tenant, which suspends its deliveries' ``max_age``."""
     reason = visit.form.get("reason", "")
     new_pause = visit.app.pause(tenant=_limit_scope(visit).name, as_is=True, reason=reason, actor=visit.actor)
     return visit.report(ActionResult(f"Paused tenant {new_pause.name}. Running attempts will finish."), "/")

@@ -389,7 +389,7 @@ class ScopeWording:
             summary += f' by {actor}{_since(since, self._now)} ("{reason}")'
             if is_erasure_pause(self._tx, view.gate):
                 return Wording(summary, "let a worker finish the erasure", "redrive ledger erasures")
-            end += "; deliveries do not expire while paused" if stops_age else ""
+            end += "; max_age is suspended, but jobs with expires still expire" if stops_age else ""
         return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")
 
     def throttled(self, view: LimitView) -> Wording:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.pools import handler_names
 from redrive.domain.ports import LIVE_US, HandlerDefaults
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -67,3 +68,11 @@ def find_registration(tx: Tx, handler: str) -> HandlerRegistration:
     for spec, is_sensitive, expires_us in tx.rows(sql("handler_policy"), (handler,)):
         return HandlerRegistration(ResolvedPolicy.from_spec(spec), bool(is_sensitive), expires_us)
     return HandlerRegistration()
+
+
+def list_expiring(tx: Tx, name: str | None) -> list[str]:
+    """Return the handlers that declare ``expires``. ``name`` limits them to one handler, or to a Django queue's."""
+    rows = map(_Declaration._make, tx.rows(sql("handler_list")))
+    return sorted(
+        row.handler for row in rows if row.expires_us and name in (None, *handler_names(row.handler, row.pool))
+    )

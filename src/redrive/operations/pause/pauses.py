@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.filters import ScopeOptions
@@ -12,6 +12,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import DeliveryView
+from redrive.ledger.tables.handlers import list_expiring
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.context import ManagementApis
 from redrive.operations.limits.scopes import (
@@ -26,6 +27,8 @@ from redrive.operations.pause.pausing import SCOPE_ACCESS, Pausing
 from redrive.operations.pause.report import NewPause, ResumePreview, ResumeReport, pause_fields
 from redrive.process.dry_run import dry_run
 lazy from redrive.webhooks.model import Destination
+
+_MAX_NAMES: Final = 5
 
 
 class ScopePause:
@@ -48,7 +51,16 @@ class ScopePause:
         )
         if scope.is_template:
             warnings += (f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}",)
-        return NewPause(**pause_fields(pause), warnings=warnings)
+        return NewPause(**pause_fields(pause), warnings=warnings + self._expiry_warnings(scope))
+
+    def _expiry_warnings(self, scope: Gate) -> tuple[str, ...]:
+        if scope.kind is GateKind.DESTINATION and is_id(scope.name):  # a webhook has no `expires`
+            return ()
+        name = scope.name if scope.kind is GateKind.HANDLER else None
+        if not (names := self._services.ledger.read_sync(lambda tx: list_expiring(tx, name))):
+            return ()
+        shown = ", ".join(names[:_MAX_NAMES]) + (" and others" if len(names) > _MAX_NAMES else "")
+        return (f"a pause does not suspend expires: jobs of {shown} can expire meanwhile, and cannot be replayed",)
 
     def resume(self, reason: str, *, force: bool, progress: Callable[[int], None] | None) -> ResumeReport:
         """End the scope's pause. If it has none, ``force`` confirms the change that :meth:`preview` describes.
