@@ -4,10 +4,10 @@ import asyncio
 import json
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import TypedDict
+from typing import Annotated, TypedDict
 
 import pytest
-from pydantic import BaseModel, SecretBytes, SecretStr
+from pydantic import BaseModel, PlainSerializer, PlainValidator, Secret, SecretBytes, SecretStr
 from tests.support.console_rig import HOUR, SECOND, console_rig
 from tests.support.reads_support import LEDGERS, ledger_location
 
@@ -15,7 +15,7 @@ from redrive import Context, JobSpec, Permanent, Redrive, Retry, WorkerSettings
 from redrive.alerts.duty import survey_for_alerts
 from redrive.domain.envelope import payload_hash
 from redrive.domain.sensitive import is_encrypted
-from redrive.errors import ConfigError, Conflict, InvalidInput, ResultUnavailable
+from redrive.errors import ConfigError, Conflict, InvalidInput, PayloadInvalid, ResultUnavailable
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 from redrive.webhooks.secret_keys import SecretKeys
@@ -237,12 +237,35 @@ class Options(TypedDict):
     token: SecretStr
 
 
+REVEAL = PlainSerializer(lambda secret: secret.get_secret_value(), when_used="json")
+PARSE = PlainValidator(lambda value: SecretStr(value) if isinstance(value, str) else value)
+
+
+class Card(BaseModel):
+    number: Annotated[SecretStr, PARSE, REVEAL]
+
+
+@dataclass
+class Wallet:
+    pin: Annotated[Secret[str], REVEAL]
+
+
+def test_secret_that_its_annotation_does_not_name_is_refused():
+    @Redrive().task(name="takes")
+    def takes(secrets: list[Annotated[object, PARSE, REVEAL]]) -> None: ...
+
+    with pytest.raises(PayloadInvalid, match="unencrypted"):
+        takes.spec([SecretStr(MARKER)])
+
+
 @pytest.mark.parametrize(
     ("annotation", "value"),
     [
         (SecretStr, SecretStr(MARKER)),
         (SecretBytes, SecretBytes(b"\xff\xfe")),
         (int | SecretStr | None, 7),
+        (list[Card], [Card(number=MARKER)]),
+        (Wallet, Wallet(Secret[str](MARKER))),
         (Options, {"token": SecretStr("é")}),
         (Account, Account({"smtp": [Login(password=SecretStr(MARKER), private_key=SecretBytes(b"\xff"))]})),
     ],

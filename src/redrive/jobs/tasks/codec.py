@@ -19,7 +19,7 @@ from redrive.domain.payload import LongDecimal, has_long_decimal, is_small_json
 from redrive.domain.payload_size import LARGEST_PAYLOAD, SizeLimit, min_json_size
 from redrive.errors import ConfigError, PayloadInvalid, PayloadTooLarge
 from redrive.jobs.tasks.extra_fields import forbid_extra_fields
-from redrive.jobs.tasks.secret_fields import unmask_secrets
+from redrive.jobs.tasks.secret_fields import holds_secret, names_secret, unmask_secrets
 from redrive.jobs.tasks.shrinking_types import may_shrink
 from redrive.jobs.tasks.type_tags import apply_tags, find_tags, members_of
 
@@ -70,7 +70,8 @@ class Codec:
         schema = adapter.core_schema if ignores_extra else forbid_extra_fields(adapter.core_schema)
         secrets: list[type] = []
         schema = unmask_secrets(schema, secrets) if stores_secrets else schema
-        self.has_secrets = bool(secrets)
+        self.has_secrets = stores_secrets and (bool(secrets) or names_secret(annotation))
+        self._refuses_secrets = stores_secrets and not self.has_secrets and not self._is_untyped
         self._may_shrink = may_shrink(schema)
         # A model's prebuilt validator would take the place of its changed schema.
         self._validator = SchemaValidator(schema, _CORE_CONFIG, _use_prebuilt=False)
@@ -111,6 +112,10 @@ class Codec:
             restored = self.load(stored, tags)
         if (path := _first_difference(validated, restored)) is not None:
             raise self._invalid_error("the value or its type would change when stored as JSON", _ANNOTATE_HINT, path)
+        if self._refuses_secrets and holds_secret(validated):
+            raise self._invalid_error(
+                "a secret would be stored unencrypted", "annotate its field with the secret's type"
+            )
         _sort_sets(validated, stored)
         return stored, tags
 
