@@ -184,6 +184,8 @@ class JobHandler:
     """Converts a return value to plain JSON types. Set for typed tasks."""
     check_arguments: Callable[[object], object] | None = None
     """Raises ``PayloadInvalid`` if a payload does not match the function's parameters. Set for tasks."""
+    name_arguments: Callable[[Any], Any] = lambda payload: payload
+    """Converts a payload to the arguments that a failure callback gets. Set for Django's tasks."""
     no_retry_policy: int | None = None
     """The version of a policy whose attempts serve only to replace lost ones."""
     is_outage: Callable[[BaseException], bool] = lambda exc: False
@@ -288,12 +290,12 @@ class JobHandler:
         """Return the failure that a callback handles. It runs even if the payload is the reason for that failure."""
         fields = json.loads(stored)
         del fields["generation"]
-        version, decoders = fields.pop("envelope_version"), self.peers.get(fields["task"], self).decoders
+        version, failed = fields.pop("envelope_version"), self.peers.get(fields["task"], self)
         try:
-            arguments = decoders.decode(version, lease.content_type, lease.payload, lease.payload_hash)
+            payload = failed.decoders.decode(version, lease.content_type, lease.payload, lease.payload_hash)
         except Undecodable:
-            arguments = None
-        return Failure(**fields, arguments=arguments)
+            return Failure(**fields)
+        return Failure(**fields, arguments=failed.name_arguments(payload))
 
     def _may_have_expired(self, lease: Lease) -> bool:
         """Return whether only the ledger can tell that a job may still start. This makes no query."""

@@ -14,12 +14,13 @@ from django.test import TransactionTestCase, override_settings
 from shop.background import calls, create_group, echo, flaky, hang, urgent
 from vendored import outages, purge, reindex
 
-from redrive import UNIQUE, Policy
+from redrive import UNIQUE, Failure, Policy
 from redrive.contrib.django import app
-from redrive.contrib.django.backend import RedriveBackend
+from redrive.contrib.django.backend import RedriveBackend, registration
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.limits import Gate, GateKind, Rate
+from redrive.domain.sensitive import is_encrypted
 from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.operations.limits.scopes import scope_options
@@ -50,6 +51,29 @@ class SandboxCase(TransactionTestCase):
             return app.run(burst=True)
         finally:
             app.worker_settings = original
+
+
+class JobOptions(SandboxCase):
+    def test_failure_callback_gets_the_arguments_by_name(self):
+        @app.task(name="cleanup_flaky")
+        def cleanup(failures: int, failure: Failure) -> None:
+            calls.append((failures, failure.arguments))
+
+        self.addCleanup(app.remove_handler, "cleanup_flaky")
+        with with_task_options({flaky.module_path: {"on_failure": "cleanup_flaky"}}):
+            flaky.enqueue(3)
+            self.run_due()
+        assert calls == [(3, {"failures": 3})]
+
+    def test_one_task_can_be_sensitive_and_another_can_expire(self):
+        with with_task_options({"*.echo": {"sensitive": True}, "*.urgent": {"expires": "5s"}}):
+            results = [echo.enqueue("secret"), urgent.enqueue()]
+            with patch.object(registration, "route_of", return_value=("django.default", None)):
+                results.append(echo.enqueue("queued"))
+            assert [is_encrypted(app.show(result.id).content_type) for result in results] == [True, False, True]
+            self.box.clock.advance("10s")
+            self.run_due()
+        assert sorted(calls) == ["queued", "secret"]
 
 
 class QueueNames(SandboxCase):

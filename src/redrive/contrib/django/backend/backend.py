@@ -86,6 +86,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
             priority=registration.priority_level(task.priority),
             pool=pool,
             at=run_at,
+            # A queue's handler has none of the task's own options.
+            sensitive=pool is None and self._settings.options_for(call.task).get("sensitive", False),
         )
         result = task_result(task, call, job.delivery_id, key=key)
         signals.task_enqueued.send_robust(type(self), task_result=result)

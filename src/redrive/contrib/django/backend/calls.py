@@ -73,11 +73,18 @@ class StoredCall:
     @classmethod
     def check_for(cls, task: Task, payload: object) -> None:
         """Raise :class:`PayloadInvalid` unless a payload's arguments match the parameters of a task."""
-        call = cls.parse_for(task, payload)
+        cls.parse_for(task, payload).arguments_for(task)
+
+    def arguments_for(self, task: Task) -> dict[str, Any]:
+        """Return the call's arguments and the task's defaults by name, or raise :class:`PayloadInvalid`."""
+        signature = read_signature(task.func)
         try:
-            read_signature(task.func).bind(*[None] * task.takes_context, *call.args, **call.kwargs)
+            bound = signature.bind(*[None] * task.takes_context, *self.args, **self.kwargs)
         except TypeError as exc:
             raise PayloadInvalid(str(exc)) from None
+        bound.apply_defaults()
+        parameters = list(signature.parameters.values())[task.takes_context :]
+        return {p.name: bound.arguments[p.name] for p in parameters if p.kind is not p.VAR_KEYWORD} | self.kwargs
 
     def resolve(self, backend: str) -> Task:
         """Return the task with this call's options, or raise :class:`UnknownHandler`. Never imports anything."""

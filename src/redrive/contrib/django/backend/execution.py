@@ -70,6 +70,14 @@ class QueueHandler:
         self._signal_success(result, value, deadline)
         return value
 
+    def name_arguments(self, payload: object) -> dict[str, Any] | None:
+        """Return a job's arguments by name, with the task's defaults, or None if they do not fit the task."""
+        try:
+            call = self._parse(payload)
+            return call.arguments_for(call.resolve(self.alias))
+        except PayloadInvalid, UnknownHandler:
+            return None
+
     def _parse(self, payload: object) -> StoredCall:
         return StoredCall.parse(payload)
 

@@ -30,7 +30,17 @@ from redrive.process.running_job import running_job
 from redrive.runtime.task_defaults import policy_of_options
 lazy from redrive.runtime.internals import AppInternals
 
-_OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
+_OPTIONS: Final = (
+    "policy",
+    "timeout",
+    "unknown",
+    "idempotent",
+    "isolate",
+    "store_error_message",
+    "sensitive",
+    "on_failure",
+    "expires",
+)
 _NO_RETRIES: Final = Policy(
     max_attempts=5,
     max_age="2d",
@@ -206,6 +216,7 @@ def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
         raise ImproperlyConfigured(f"TASKS[{handler.alias!r}] cannot register the handler {name!r}: {exc}") from exc
     job = AppInternals(app).job_handlers[name]
     job.dump_result = plain
+    job.name_arguments = handler.name_arguments
     job.is_dispatcher = is_django_queue(name)
     if not is_retried:
         # By default a failed task is not retried, unless its worker was lost or the database was unavailable.
