@@ -20,7 +20,7 @@ FROM (
 
 -- name: expiry_set (postgres)
 -- Postpone a job's expiry. Its earliest_expiry and its next check remain valid. $1 seq $2 time, or null for never
-UPDATE {schema}.job_options SET options = jsonb_set(options::jsonb, '{expires}', jsonb_build_array(NULL, $2::bigint))::text
+UPDATE {schema}.job_options SET options = jsonb_set(options::jsonb, ARRAY['expires'], jsonb_build_array(NULL, $2::bigint))::text
 WHERE seq = $1::bigint
 
 -- name: expiry_set (sqlite)
