@@ -242,9 +242,10 @@ def _own_expiry(spec: JobSpec, delivery: NewDelivery, now: int) -> Expiry:
     """Validate a call's ``expires``. With an idempotency key it may have passed, because the call may be a repeat."""
     due_at = now + delivery.delay_us if delivery.available_at is None else delivery.available_at
     expiry = check_expires(spec.expires, due_at)
-    may_be_repeat = spec.key is not UNIQUE and delivery.merge is None
-    if expiry.at is not None and expiry.at <= due_at and not (may_be_repeat and expiry.at <= now):
-        raise early_expiry_error()
+    if expiry.at is not None and expiry.at <= due_at:
+        is_keyless = keyless.is_keyless_job(delivery.delivery_id, delivery.handler, delivery.tenant, delivery.key_text)
+        if is_keyless or delivery.merge or expiry.at > now:
+            raise early_expiry_error()
     return expiry
 
 
