@@ -66,6 +66,7 @@ class JobOptions(SandboxCase):
         assert calls == [(3, {"failures": 3})]
 
     def test_one_task_can_be_sensitive_and_another_can_expire(self):
+        app.configure_webhooks(secret_keys="k" * 32)
         with with_task_options({"*.echo": {"sensitive": True}, "*.urgent": {"expires": "5s"}}):
             results = [echo.enqueue("secret"), urgent.enqueue()]
             with patch.object(registration, "route_of", return_value=("django.default", None)):
