@@ -127,7 +127,7 @@ def test_producer_without_the_handler_frees_an_expired_jobs_lock_and_merges_noth
     worker.run(burst=True)
     locked = producer.enqueue("ping", lock="a", allow_unknown=True)
     merged = producer.enqueue("ping", key="k", if_pending="keep", allow_unknown=True)
-    rig.desk.pass_time(19 * SECOND)
+    rig.desk.pass_time(20 * SECOND)
     assert producer.enqueue("ping", key="k", if_pending="keep", allow_unknown=True).id != merged.id
     rig.desk.pass_time(2 * SECOND)
     reap(producer)

@@ -24,7 +24,7 @@ _MAX_CLASS_NAME: Final = 200
 _MAX_CACHED_CHARS: Final = 16_384
 _MAIN: Final = "__main__."
 NEVER: Final = "never"
-"""The form of ``expires=None`` in REST and the CLI."""
+"""The text form of ``expires=None``."""
 
 RetryOn = type[BaseException] | str | Sequence[type[BaseException] | str]
 """Exception classes, or their names as a traceback prints them."""

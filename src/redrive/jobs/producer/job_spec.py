@@ -119,7 +119,7 @@ class JobSpec:
         on_failure: Task, or name of a task or handler, to enqueue if the job becomes a dead letter. Defaults to
             the handler's.
         expires: End the job as ``no_op`` unless it starts by this timezone-aware time, or within this duration of
-            its due time, such as ``"20s"``. None means never. Defaults to the handler's.
+            its due time, such as ``"20s"``. Defaults to the handler's, which ``"never"`` or None turns off.
         sensitive: Encrypt the job's payload, result and checkpoint with ``secret_keys``, and erase them after it
             succeeds or is cancelled. False does not override a sensitive handler.
     """

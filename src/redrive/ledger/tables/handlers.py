@@ -46,7 +46,7 @@ def declare(tx: Tx, worker: int, handlers: Sequence[HandlerDefaults]) -> None:
     for handler in handlers:
         budget = (handler.policy.version, handler.policy.max_attempts, handler.policy.max_age)
         options = (handler.on_failure, handler.pool, handler.priority, int(handler.is_sensitive), handler.expires_us)
-        rows.append(_Declaration(handler.handler, handler.envelope_version, *budget, *options))
+        rows.append(_Declaration._make((handler.handler, handler.envelope_version, *budget, *options)))
     tx.run(sql("worker_set_handlers"), (worker, json.dumps(rows)))
 
 
