@@ -423,8 +423,7 @@ def test_every_failing_destination_is_assessed(rig: ConsoleRig) -> None:
         enqueue(rig, 1, destination=f"service {number}")
     work(rig, BUG)
     assert [row.does for row in Overview(rig.app.ledger).destinations()] == [HealthLevel.FAILS] * 120
-    summary = Overview(rig.app.ledger).system_summary(HOUR, limit=50)
-    assert (len(summary.standings), summary.unlisted, summary.others) == (50, 70, 0)
+    assert len(Overview(rig.app.ledger).system_summary(HOUR).standings) == 120
 
 
 def test_metrics_keep_a_small_old_dead_letter_beside_larger_ones(

@@ -72,7 +72,7 @@ def test_exporter_returns_503_when_the_ledger_is_unavailable(used_ledger_dir: Pa
         raise LedgerUnavailable("the ledger is away")
 
     with Exporter("127.0.0.1", 0, unavailable) as server:
-        assert server.render() == (503, "the ledger is away\n")
+        assert server.scrapes.answer() == (503, "the ledger is away\n")
 
 
 @pytest.mark.parametrize("address", ["here", "127.0.0.1:", "127.0.0.1:99999", ":-1"])

@@ -19,6 +19,7 @@ from tests.support.reads_support import (
 from redrive.domain.identity import to_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR, SECOND
+from redrive.health.blockers.records import BlockerCode
 from redrive.health.overview import Overview
 from redrive.health.situation import HealthLevel, OverallStatus, SystemSummary
 from redrive.health.why import Insight
@@ -51,7 +52,7 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
     assert get_situation(harness).cause is OverallStatus.FINE
     harness.attempt(REFUSED, harness.enqueue("b").seq)
     situation = get_situation(harness)
-    assert (situation.cause, situation.dead, situation.standings[0].dead) == (OverallStatus.DYING, 1, {"http_4xx": 1})
+    assert (situation.cause, situation.dead, situation.standings[0].total) == (OverallStatus.DYING, 1, 1)
     harness.enqueue("c", destination="other")
     Pausing(harness.ledger).pause(Gate(GateKind.DESTINATION, "other"), reason="moving", actor="ada")
     situation = get_situation(harness)
@@ -68,7 +69,7 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
     assert worst.answers is not None
     assert (situation.cause, worst.destination, worst.does) == (OverallStatus.FAILING, "job", HealthLevel.FAILS)
     assert worst.since_at == failing_since, "since the first failure after the last success, which was the refusal"
-    assert (worst.answers.category, worst.answers.workers) == ("timeout_sent", 1)
+    assert worst.answers.category == "timeout_sent"
     harness.enqueue("e", handler="webhook", destination="x")
     harness.change("UPDATE @worker SET routes = ?", '[["job", 1]]')
     assert get_situation(harness).cause is OverallStatus.UNSERVED
@@ -87,28 +88,22 @@ def test_overview_flags_long_waiting_work_and_paused_tenants(harness: LedgerHarn
     assert get_situation(harness).cause is OverallStatus.FINE
     harness.pass_time(2 * MINUTE)
     situation = get_situation(harness)
-    assert situation.stuck is not None
-    assert (situation.cause, situation.stuck.since_at, situation.stuck.reason.code) == (
+    (blocker,) = situation.health.blockers
+    assert (situation.cause, blocker.since_at, blocker.code) == (
         OverallStatus.WAITS,
         harness.now - 5 * MINUTE,
-        "in_line",
+        BlockerCode.NOT_STARTING,
     )
     Pausing(harness.ledger).pause(Gate(GateKind.TENANT, "acme"), reason="moving", actor="ada")
     for tenant in (None, "acme"):
         situation = get_situation(harness, tenant)
-        assert situation.stuck is not None
-        assert (situation.cause, situation.stuck.reason.code, situation.stuck.reason.over) == (
-            OverallStatus.WAITS,
-            "paused",
-            "tenant acme",
-        )
+        blocker = next(blocker for blocker in situation.health.blockers if blocker.delivery)
+        assert (situation.cause, blocker.code) == (OverallStatus.WAITS, BlockerCode.PAUSED)
+        assert (blocker.scope, blocker.name) == ("tenant", "acme")
     harness.cancel(waiting_job.seq)
     situation = get_situation(harness)
-    assert (situation.cause, situation.stuck, [pause.name for pause in situation.pauses]) == (
-        OverallStatus.WAITS,
-        None,
-        ["acme"],
-    )
+    assert (situation.cause, [pause.name for pause in situation.pauses]) == (OverallStatus.WAITS, ["acme"])
+    assert not any(blocker.delivery for blocker in situation.health.blockers)
     harness.attempt(OK, harness.enqueue("theirs", tenant="zoe").seq)
     assert get_situation(harness, "zoe").cause is OverallStatus.FINE
 
@@ -128,11 +123,10 @@ def test_history_shows_when_a_destination_began_failing(harness: LedgerHarness) 
         "http_5xx",
         503,
     )
-    assert first_failure_at < (responses.failing_since_at or 0) <= first_failure_at + SECOND
     assert [time_slice.succeeded for time_slice in slices if time_slice.succeeded] == [3]
     assert (slices[-1].failed, slices[-1].in_doubt) == (6, 0)
     assert slices[-1].median_us == slices[-1].most_us == 12_500
-    _, slices = Overview(harness.ledger).history("job", 2 * HOUR, failing_since_at=responses.failing_since_at)
+    _, slices = Overview(harness.ledger).history("job", 2 * HOUR, failing_since_at=first_failure_at)
     assert (slices[1].at - slices[0].at, slices[-1].failed) == (10 * SECOND, 6), "the last minutes, every 10 s"
 
 
@@ -198,12 +192,11 @@ def test_tenant_overview_excludes_other_tenants(harness: LedgerHarness) -> None:
         harness.attempt(REFUSED, harness.enqueue(f"theirs {number}", tenant="zoe", destination="one").seq)
         harness.enqueue(f"waits {number}", tenant="zoe", destination="two")
     after = get_situation(harness, "acme")
-    assert (after.cause, after.due, after.running, after.standings, after.others) == (
+    assert (after.cause, after.due, after.running, after.standings) == (
         before.cause,
         before.due,
         before.running,
         before.standings,
-        before.others,
     )
     assert get_situation(harness).dead == 8
     assert get_situation(harness, "nobody").cause is OverallStatus.EMPTY

@@ -11,9 +11,6 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-FAILURE_STREAK: Final = 5
-"""Consecutive failures that mark a destination as failing. Two are enough if the sample has no success."""
-
 _CHART_RANGES_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_440))
 """Preferred chart ranges. With 36 buckets, each bucket is 10 s, 1 min, 5 min or 40 min."""
 
@@ -26,7 +23,6 @@ class FinishedAttempt(NamedTuple):
     category: str
     status: int | None
     duration_us: int
-    worker: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +33,10 @@ class ResponseSummary(Record):
     """Number of attempts in the sample."""
     succeeded_at: int | None
     """Time of the last success in the sample."""
-    failing_since_at: int | None
-    """Time of the first failure after the last success, or None if too few consecutive attempts failed."""
     last_failure_at: int | None
     category: str | None
     """The most common failure category since the last success. ``status`` is its HTTP status."""
     status: int | None
-    workers: int
-    """Number of workers that saw failures since the last success."""
     most_us: int | None = None
     """95th percentile of attempt duration, in microseconds."""
 
@@ -75,17 +67,14 @@ def summarize_attempts(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
         (index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None
     )
     failures = attempts if last_success is None else attempts[last_success + 1 :]
-    is_failing = len(failures) >= FAILURE_STREAK or (last_success is None and len(failures) > 1)
     top_failure = Counter((attempt.category, attempt.status) for attempt in failures).most_common(1)
     category, status = top_failure[0][0] if top_failure else (None, None)
     return ResponseSummary(
         looked=len(attempts),
         succeeded_at=None if last_success is None else attempts[last_success].at,
-        failing_since_at=failures[0].at if is_failing else None,
         last_failure_at=failures[-1].at if failures else None,
         category=category,
         status=status,
-        workers=len({attempt.worker for attempt in failures}),
         most_us=_p95(sorted(attempt.duration_us for attempt in attempts)),
     )
 

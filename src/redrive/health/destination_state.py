@@ -120,5 +120,4 @@ def classify_status(level: HealthLevel, backoff: int, *, assessed: bool) -> Dest
 
 def summarize_failures(failed: DestinationFailures) -> ResponseSummary:
     """Summarize a destination's responses from its failed backlog, without sampling its attempts."""
-    failing_since_at = failed.since_at if failed.state is FailureState.FAILING else None
-    return ResponseSummary(0, failed.succeeded_at, failing_since_at, failed.last_at, failed.category, failed.status, 0)
+    return ResponseSummary(0, failed.succeeded_at, failed.last_at, failed.category, failed.status)

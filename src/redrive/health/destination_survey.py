@@ -23,7 +23,6 @@ from redrive.health.failures.snapshot import CurrentFailures
 from redrive.health.situation import DestinationSummary, HealthLevel
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeadLetterCount
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import load
 from redrive.ledger.stats.load import WaitCondition
@@ -33,7 +32,7 @@ lazy from redrive.ledger.queries import search
 
 _SAMPLE: Final = 50
 """Number of newest deliveries sampled for a destination's attempt duration and last success."""
-MAX_SAMPLED: Final = 50
+_MAX_SAMPLED: Final = 50
 """Number of destinations, worst first, whose attempts are sampled. Health does not depend on the sample."""
 _MAX_INSPECTED: Final = 5_000
 """Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
@@ -50,10 +49,9 @@ class Standing(NamedTuple):
 
 
 class _Effects(NamedTuple):
-    """Dead letters by destination that may have taken effect, that did, and that only received error responses."""
+    """Dead letters by destination that may have taken effect, and those that only received error responses."""
 
     unknown: Counter[str]
-    applied: Counter[str]
     error_responses: Counter[str]
 
 
@@ -65,15 +63,22 @@ class DestinationSurvey:
     """
 
     def __init__(
-        self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None, *, skips_idle: bool = False
+        self,
+        tx: Tx,
+        now: int,
+        tenant: str | None,
+        *,
+        since: int | None = None,
+        only: str | None = None,
+        skips_idle: bool = False,
     ) -> None:
-        self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
+        self.tx, self.now, self.tenant = tx, now, tenant
         self.skips_idle = skips_idle and tenant is None and only is None
         self.rows = {} if self.skips_idle else read_destinations(tx, tenant, only)
         """The registered destinations, by ID."""
         self.blocks = read_blocks(tx, now, tenant)
-        self.pauses = pauses.list_active(tx, now)
-        self.paused = {pause.name: pause for pause in self.pauses if pause.kind == GateKind.DESTINATION.label}
+        active_pauses = pauses.list_active(tx, now)
+        self.paused = {pause.name: pause for pause in active_pauses if pause.kind == GateKind.DESTINATION.label}
         self.failures = CurrentFailures(tx, now, tenant)
         self.failed, self.is_assessed = self.failures.destinations()
         """The failed backlog by destination, and whether all of it was examined."""
@@ -86,17 +91,9 @@ class DestinationSurvey:
         self.live, self.is_truncated = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
         """The (waiting, running) counts by destination, and whether counting stopped early."""
         prefer_index_scans(tx)
-        self.dead: dict[str, dict[str, int]] = {}
-        """Dead letter counts by destination and failure category."""
-        self.newest: dict[str, int] = {}
-        """The time of each destination's newest dead letter."""
-        self.dead_letter_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        self.dead_count = 0
-        for group in search.count_dead(tx, self.dead_letter_filter):
-            self.dead_count += group.count
-            by_category = self.dead.setdefault(group.destination, {})
-            by_category[group.category] = by_category.get(group.category, 0) + group.count
-            self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
+        self._dead_filter = DeadLetterFilter(tenant=tenant, destination=only, since=since)
+        self.dead = self._count_dead(self._dead_filter)
+        """Dead letter counts by destination."""
         if self.skips_idle:
             self.rows = read_notable_destinations(
                 tx, {*self.failed, *self.paused, *self.blocks, *self.live, *self.dead}
@@ -130,10 +127,6 @@ class DestinationSurvey:
         in_backoff = {dst_id for dst_id, failed in self.failed.items() if failed.waiting}
         return registered | in_backoff | self.dead.keys() | self.live.keys()
 
-    def count_skipped(self) -> int:
-        """Count the idle destinations that were not read."""
-        return self.tx.rows(sql("overview_destination_count"))[0][0] - len(self.rows) if self.skips_idle else 0
-
     def rank_skipped(self, destination_ids: Sequence[str]) -> list[Standing]:
         """Read and rank some of the idle destinations."""
         if destination_ids:
@@ -150,7 +143,7 @@ class DestinationSurvey:
             health = classify_health(self.now, row, pause, self.blocks.get(destination), failed)
             backoff, waiting = 0 if failed is None else failed.waiting, self.live.get(destination, (0,))[0]
             waiting = max(waiting, backoff) if self.is_truncated else waiting
-            dead = sum(self.dead[destination].values()) if destination in self.dead else 0
+            dead = self.dead[destination]
             # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
             names = (destination, "") if row is None else (row.name, row.tenant)
             order = (-min(health[0], HealthLevel.BREAKER), -dead - waiting, *names)
@@ -168,20 +161,23 @@ class DestinationSurvey:
         return self.is_assessed or (self.stored_assessed and destination in self.rows)
 
     def summarize(self, standings: Sequence[Standing]) -> list[DestinationSummary]:
-        """Build the summaries of ranked destinations, with counts of the dead letters that took effect or may have."""
+        """Build the summaries of ranked destinations, with counts of the dead letters that may have taken effect."""
         effects = self._count_effects()
         summaries = [self._summarize_destination(standing, effects) for standing in standings]
-        return [*map(self._add_sample, summaries[:MAX_SAMPLED]), *summaries[MAX_SAMPLED:]]
+        return [*map(self._add_sample, summaries[:_MAX_SAMPLED]), *summaries[_MAX_SAMPLED:]]
+
+    def _count_dead(self, filters: DeadLetterFilter) -> Counter[str]:
+        totals = Counter[str]()
+        for group in search.count_dead(self.tx, filters):
+            totals[group.destination] += group.count
+        return totals
 
     def _count_effects(self) -> _Effects | None:
-        if self.dead_count > _MAX_INSPECTED:
+        if self.dead.total() > _MAX_INSPECTED:
             return None
-        unknown = _sum_by_destination(search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True)))
-        applied = _sum_by_destination(search.count_dead(self.tx, self.dead_letter_filter, applied=True))
-        error_filter = replace(self.dead_letter_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
-        return _Effects(
-            unknown, applied, _sum_by_destination(search.count_dead(self.tx, error_filter) if unknown else ())
-        )
+        unknown = self._count_dead(replace(self._dead_filter, ambiguous=True))
+        error_filter = replace(self._dead_filter, handler=WEBHOOK, ambiguous=True, response_lost=False)
+        return _Effects(unknown, self._count_dead(error_filter) if unknown else Counter())
 
     def _summarize_destination(self, standing: Standing, effects: _Effects | None) -> DestinationSummary:
         destination, (status, since, until, reason) = standing.destination, standing.health
@@ -199,12 +195,10 @@ class DestinationSurvey:
             waits=standing.waiting,
             running=self.live.get(destination, (0, 0))[1],
             more=self.is_truncated,
-            dead=self.dead.get(destination, {}),
-            newest_dead_at=self.newest.get(destination),
+            total=self.dead[destination],
             tested_at=None if failed is None else failed.tested_at,
-            in_doubt=None if effects is None else effects.unknown.get(destination, 0),
-            applied=0 if effects is None else effects.applied.get(destination, 0),
-            error_responses=0 if effects is None else effects.error_responses.get(destination, 0),
+            in_doubt=None if effects is None else effects.unknown[destination],
+            error_responses=0 if effects is None else effects.error_responses[destination],
             failure_state=None if failed is None else failed.state,
             backoff=0 if failed is None else failed.waiting,
             partial=failed is not None and failed.partial,
@@ -212,26 +206,13 @@ class DestinationSurvey:
         )
 
     def _add_sample(self, health: DestinationSummary) -> DestinationSummary:
-        """Add the duration, last success and workers of a destination's recent attempts to its summary."""
+        """Add the duration and last success of a destination's recent attempts to its summary."""
         if self.tenant is not None and health.tenant is None:  # tenants can share an unregistered destination
             return health
         attempts = destination_health.recent_attempts(self.tx, health.destination, _SAMPLE, 0)
         sample = destination_health.summarize_attempts(attempts)
         if health.answers is None:
-            return replace(health, answers=replace(sample, failing_since_at=None))
+            return replace(health, answers=sample)
         succeeded_at = sample.succeeded_at or (None if health.tenant is None else health.answers.succeeded_at)
-        responses = replace(
-            health.answers,
-            looked=sample.looked,
-            workers=sample.workers,
-            succeeded_at=succeeded_at,
-            most_us=sample.most_us,
-        )
+        responses = replace(health.answers, looked=sample.looked, succeeded_at=succeeded_at, most_us=sample.most_us)
         return replace(health, answers=responses)
-
-
-def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
-    totals = Counter[str]()
-    for group in counts:
-        totals[group.destination] += group.count
-    return totals

@@ -16,7 +16,7 @@ from redrive.ledger.lifecycle.eligibility import find_held
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of, find_recovery_options
-from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
+from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, Record, TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
 from redrive.ledger.tables.foreign_tasks import AUTOMATIC
@@ -83,10 +83,6 @@ class ExplanationInput:
     names: Mapping[str, str]
     """Destination IDs to names."""
     now: int
-    served: bool | None = None
-    """Whether a running worker has the handler, if known. Superseded by ``reasons``."""
-    paused: Sequence[PauseView] = ()
-    """The pauses that apply to the delivery. Superseded by ``reasons``."""
     reasons: Sequence[StateReason] = ()
     """The reasons that an unfinished delivery is in its state, most important first."""
     recovery_option: RecoveryOption = RecoveryOption.NONE

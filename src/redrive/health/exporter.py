@@ -54,12 +54,8 @@ class Exporter(ThreadingHTTPServer):
     def __init__(self, host: str, port: int, render: Callable[[], str]) -> None:
         if ":" in host:
             self.address_family = socket.AF_INET6
-        self._scrapes = ScrapeQueue(render)
+        self.scrapes = ScrapeQueue(render)
         super().__init__((host, port), _MetricsHandler)
-
-    def render(self) -> tuple[int, str]:
-        """Run one scrape and return its HTTP status and body."""
-        return self._scrapes.answer()
 
 
 class _MetricsHandler(BaseHTTPRequestHandler):
@@ -70,7 +66,7 @@ class _MetricsHandler(BaseHTTPRequestHandler):
         if self.path.partition("?")[0] != PATH:
             self._respond(404, f"metrics are at {PATH}\n")
             return
-        self._respond(*self.server.render())
+        self._respond(*self.server.scrapes.answer())
 
     def do_HEAD(self) -> None:
         self.do_GET()

@@ -4,18 +4,19 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from redrive.domain.handlers import executor_of
 from redrive.domain.limits import GateKind
 from redrive.health import destination_health
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
 from redrive.health.blockers.survey import MAX_BLOCKERS, survey_health
 from redrive.health.destination_health import ResponseSummary, TimeBucket
 from redrive.health.destination_state import DestinationStatus, classify_status, read_destinations
-from redrive.health.destination_survey import MAX_SAMPLED, DestinationSurvey
+from redrive.health.destination_survey import DestinationSurvey
 from redrive.health.failures.snapshot import CurrentFailures
 from redrive.health.situation import (
     DestinationSummary,
@@ -23,18 +24,18 @@ from redrive.health.situation import (
     OverallStatus,
     SystemSummary,
 )
-from redrive.health.stuck import handlers_without_worker, stuck_delivery_of
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.queries.own_reasons import without_reasons
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
-from redrive.ledger.stats import fleet, load, replays
+from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.stats.replays import list_stopped
+from redrive.ledger.tables import pools
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 lazy from redrive.ledger.queries import search
@@ -43,10 +44,7 @@ _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
 _MAX_FAILURES: Final = 50
 """Number of failure groups in a summary."""
-_MAX_COUNT: Final = 10_000
-"""Cap on the count of dead letters older than the time window."""
 _MAX_DEAD: Final = 10_000_000
-_ALL_TIME: Final = 0
 _MAX_BLOCKERS: Final = 12
 _STATUSES: Final = {
     BlockerCode.NO_WORKER: OverallStatus.NO_WORKER,
@@ -91,42 +89,27 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def system_summary(
-        self, window_us: int | None, *, tenant: str | None = None, limit: int | None = None
-    ) -> SystemSummary:
-        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds.
-
-        If ``window_us`` is None, all open dead letters are counted, which is faster. ``limit`` is the maximum number of
-        destinations in ``standings``.
-        """
+    def _read[T](self, query: Callable[[Tx, int], T]) -> T:
+        """Run a query in one snapshot, with the ledger's time."""
         estimate = self._ledger.estimate()
+        return self._ledger.read_sync(lambda tx: query(tx, ledger_now(tx, estimate)))
 
-        def query(tx: Tx) -> SystemSummary:
-            now = ledger_now(tx, estimate)
-            since = _ALL_TIME if window_us is None else now - window_us
-            return _Snapshot(with_cached_reads(tx), now, tenant, since).with_destinations(limit)
-
-        return self._ledger.read_sync(query)
+    def system_summary(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
+        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
+        return self._read(lambda tx, now: _Snapshot(tx, now, tenant).with_destinations(now - window_us))
 
     def brief_summary(self, *, tenant: str | None = None) -> SystemSummary:
         """Return :meth:`system_summary` for all open dead letters, without the destinations."""
-        estimate = self._ledger.estimate()
-
-        def query(tx: Tx) -> SystemSummary:
-            return _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME).brief()
-
-        return self._ledger.read_sync(lambda tx: query(with_cached_reads(tx)))
+        return self._read(lambda tx, now: _Snapshot(tx, now, tenant).brief())
 
     def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[DestinationSummary, ...]:
         """Return the health and open dead-letter counts of every destination (or of ``only``), worst first."""
-        estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> tuple[DestinationSummary, ...]:
-            snapshot = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
-            destination_ids = snapshot.known if only is None else [only]
-            return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
+        def query(tx: Tx, now: int) -> tuple[DestinationSummary, ...]:
+            survey = DestinationSurvey(tx, now, tenant, only=only)
+            return tuple(survey.summarize(survey.rank(survey.known if only is None else [only])))
 
-        return self._ledger.read_sync(query)
+        return self._read(query)
 
     def search_destinations(
         self,
@@ -148,10 +131,9 @@ class Overview:
             page: Page number, from 1. A number beyond the end selects the last page.
             page_size: Number of destinations on a page.
         """
-        estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> DestinationPage:
-            survey = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, skips_idle=True)
+        def query(tx: Tx, now: int) -> DestinationPage:
+            survey = DestinationSurvey(tx, now, tenant, skips_idle=True)
             ranked = [(standing, survey.status(standing)) for standing in survey.rank(survey.known - {""})]
             idle = [key for key in registered if key not in survey.rows] if survey.skips_idle else []
             idle_status = classify_status(HealthLevel.WORKS, 0, assessed=survey.is_assessed)
@@ -172,12 +154,11 @@ class Overview:
             text = " ".join(names).casefold()
             return all(word in text for word in words)
 
-        return self._ledger.read_sync(query)
+        return self._read(query)
 
     def handlers_without_worker(self) -> tuple[str, ...]:
-        """Return the handlers that have waiting deliveries but no running worker."""
-        estimate = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: handlers_without_worker(tx, ledger_now(tx, estimate)))
+        """Return the handlers that have waiting deliveries but no running worker, with the pool if that lacks one."""
+        return self._read(_handlers_without_worker)
 
     def history(
         self, destination: str, window_us: int, count: int = 36, *, failing_since_at: int | None = None
@@ -186,18 +167,15 @@ class Overview:
 
         Also returns ``count`` chart buckets, which cover the most recent, relevant part of the window.
         """
-        estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
-            now = ledger_now(tx, estimate)
+        def query(tx: Tx, now: int) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
             prefer_index_scans(tx)
             attempts = destination_health.recent_attempts(tx, destination, _HISTORY, now - window_us)
             range_us = destination_health.choose_chart_range(attempts, now, failing_since_at, window_us)
-            return destination_health.summarize_attempts(attempts), destination_health.bucket_attempts(
-                attempts, now - range_us, now, count
-            )
+            buckets = destination_health.bucket_attempts(attempts, now - range_us, now, count)
+            return destination_health.summarize_attempts(attempts), buckets
 
-        return self._ledger.read_sync(query)
+        return self._read(query)
 
     def stopped_replays(self) -> list[ReplayView]:
         """Return every tenant's replays that wait for a person to approve, start or resume them."""
@@ -227,8 +205,8 @@ class Overview:
 class _Snapshot:
     """The backlog, workers, pauses and blockers of one tenant or of all, as one transaction sees them."""
 
-    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int) -> None:
-        self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
+    def __init__(self, tx: Tx, now: int, tenant: str | None) -> None:
+        self.tx, self.now, self.tenant = with_cached_reads(tx), now, tenant
         self._workload = self._global_workload() if tenant is None else self._tenant_workload()
 
     def brief(self) -> SystemSummary:
@@ -238,34 +216,18 @@ class _Snapshot:
         is_fine = summary.cause is OverallStatus.FINE
         return replace(summary, delivered_at=latest_success_at(self.tx, self.tenant)) if is_fine else summary
 
-    def with_destinations(self, limit: int | None) -> SystemSummary:
-        """Build the summary with up to ``limit`` unhealthy destinations."""
-        survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=True)
-        ranked = survey.rank(survey.known)
-        listed = [standing for standing in ranked if standing.has_problem][:limit]
-        others = [standing for standing in ranked if not standing.has_problem]
-        # Healthy destinations fill the rest of the sample, which gives the time of the last success.
-        sample_size = min(limit or MAX_SAMPLED, MAX_SAMPLED)
-        summaries = survey.summarize(listed + others[: max(0, sample_size - len(listed))])
-        skipped, all_dead = survey.count_skipped(), DeadLetterFilter(tenant=self.tenant)
-        return replace(
-            self._summarize(survey.failures, survey.dead_count, _MAX_BLOCKERS),
-            standings=tuple(summaries[: len(listed)]),
-            unlisted=len(ranked) - len(others) - len(listed),
-            unlisted_dead=survey.dead_count - sum(health.total for health in summaries),
-            others=skipped + sum(bool(standing.destination) for standing in others),
-            delivered_at=self._latest_success_time(summaries, is_sample=skipped > 0 or len(ranked) > sample_size),
-            dead_before=NONE if survey.dead else search.count_bounded(self.tx, all_dead, _MAX_COUNT),
-        )
+    def with_destinations(self, since: int) -> SystemSummary:
+        """Build the summary with the unhealthy destinations, counting the dead letters since a time."""
+        survey = DestinationSurvey(self.tx, self.now, self.tenant, since=since, skips_idle=True)
+        standings = survey.summarize([standing for standing in survey.rank(survey.known) if standing.has_problem])
+        return replace(self._summarize(survey.failures, survey.dead.total(), _MAX_BLOCKERS), standings=tuple(standings))
 
     def _summarize(self, failures: CurrentFailures, dead: int, max_blockers: int) -> SystemSummary:
         health = survey_health(self.tx, self.now, tenant=self.tenant, limit=max_blockers, failures=failures)
         workers = fleet.list_workers(self.tx, self.now)
-        active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
-        global_pause = next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None)
+        workload = self._workload
         return SystemSummary(
             now_at=self.now,
-            since_at=self.since,
             cause=_main_cause(health, dead) if workload.has_deliveries else OverallStatus.EMPTY,
             due=workload.due,
             oldest_due_us=workload.oldest_due_us,
@@ -274,25 +236,12 @@ class _Snapshot:
             workers=len(workers),
             slots=sum(worker.slots for worker in workers),
             seen_at=min((worker.seen_at for worker in workers), default=None),
-            pause=global_pause if global_pause is None or self.tenant is None else without_reasons(global_pause),
-            unserved=tuple(blocker.name for blocker in health.blockers if blocker.code is BlockerCode.UNSERVED),
-            stuck=stuck_delivery_of(health),
-            standings=(),
-            unlisted_dead=dead,
-            others=0,
-            pauses=tuple(filter(self._is_relevant, active_pauses)),
+            dead=dead,
+            pauses=tuple(filter(None, map(self._visible_pause, pauses.list_active(self.tx, self.now)))),
             health=health,
             failures=failures.report(_MAX_FAILURES),
             accepted_at=self._latest_enqueue_time(),
-            unreleased=not workers and bool(replays.list_running(self.tx, self.tenant)),
         )
-
-    def _latest_success_time(self, summaries: Sequence[DestinationSummary], *, is_sample: bool) -> int | None:
-        """Return the time of the last success. The ledger is queried if ``summaries`` omit some destinations."""
-        times = [summary.answers.succeeded_at for summary in summaries if summary.answers]
-        if is_sample:
-            times.append(latest_success_at(self.tx, self.tenant))
-        return max(filter(None, times), default=None)
 
     def _latest_enqueue_time(self) -> int | None:
         if self.tenant is None:
@@ -301,13 +250,13 @@ class _Snapshot:
             newest = self.tx.rows(sql("overview_accepted_tenant"), (self.tenant,))
         return newest[0][0] if newest else None
 
-    def _is_relevant(self, pause: PauseView) -> bool:
-        """Return whether a non-global pause affects the work being viewed."""
-        if pause.kind == GateKind.ALL.label:
-            return False
+    def _visible_pause(self, pause: PauseView) -> PauseView | None:
+        """Return a pause as the viewer may see it, or None if it does not affect the work in view."""
         if self.tenant is None or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant):
-            return True
-        return pause.kind == GateKind.DESTINATION.label and pause.name in self._own_destinations
+            return pause
+        if pause.kind == GateKind.ALL.label:
+            return without_reasons(pause)
+        return pause if pause.kind == GateKind.DESTINATION.label and pause.name in self._own_destinations else None
 
     @cached_property
     def _own_destinations(self) -> Collection[str]:
@@ -351,3 +300,14 @@ def _overall_status(total: BlockerTotal) -> OverallStatus:
     if total.scope == "destination" and total.waiting.count and (total.code in _KEPT_BACK_CODES or is_set_aside):
         return OverallStatus.KEPT_BACK
     return _STATUSES.get(total.code, OverallStatus.WAITS)
+
+
+def _handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:
+    served_routes = {route for worker in fleet.list_workers(tx, now) for route in worker.routes}
+    coverage, names = pools.Coverage(tx, now), []
+    for _, handler, version, pool, _, _ in pools.waiting_routes(tx, now):
+        if unserved_pool := coverage.unserved_pool(handler, version, pool):
+            names.append(f"{handler} in pool {unserved_pool}")
+        elif (executor_of(handler), version) not in served_routes:
+            names.append(handler)
+    return tuple(dict.fromkeys(names))

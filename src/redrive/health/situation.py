@@ -1,15 +1,13 @@
 """Status records for the whole system, one tenant or one destination."""
 
 import enum
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from redrive.health.blockers.records import HealthReport
 from redrive.health.destination_health import ResponseSummary
 from redrive.health.failures.records import FailureReport, FailureState
-from redrive.health.stuck import StuckDelivery
-from redrive.ledger.records import NONE, Count, PauseView, Record
+from redrive.ledger.records import Count, PauseView, Record
 
 
 class HealthLevel(enum.IntEnum):
@@ -86,15 +84,12 @@ class DestinationSummary(Record):
     running: int
     more: bool
     """Whether the scan was truncated, so that ``waits`` and ``running`` are lower bounds."""
-    dead: Mapping[str, int]
-    """Dead-letter counts by last failure category."""
-    newest_dead_at: int | None = None
+    total: int
+    """Number of dead letters."""
     tested_at: int | None = None
     """Time of the successful test that showed recovery from failures."""
     in_doubt: int | None = None
     """Number of dead letters that may have taken effect. None if there are too many to inspect."""
-    applied: int = 0
-    """Number of dead letters whose success was reported late. Also 0 if there are too many to inspect."""
     error_responses: int = 0
     """Number of those in ``in_doubt`` that received an error response and never lost a response."""
     failure_state: FailureState | None = None
@@ -106,18 +101,12 @@ class DestinationSummary(Record):
     assessed: bool = True
     """False if only part of the backlog was examined, so that the destination may have failures that were not found."""
 
-    @property
-    def total(self) -> int:
-        """Total number of dead letters."""
-        return sum(self.dead.values())
-
 
 @dataclass(frozen=True, slots=True)
 class SystemSummary(Record):
     """The status of the whole system or of one tenant."""
 
     now_at: int
-    since_at: int
     cause: OverallStatus
     due: Count
     oldest_due_us: int | None
@@ -127,41 +116,22 @@ class SystemSummary(Record):
     slots: int
     seen_at: int | None
     """The least recent heartbeat among running workers."""
-    pause: PauseView | None
-    """The global pause, if one is active."""
-    unserved: tuple[str, ...]
-    """The handlers and pools of the ``unserved`` blockers in ``health``."""
-    standings: tuple[DestinationSummary, ...]
-    """Destinations that are unhealthy or have a failed backlog, worst first."""
-    others: int
-    """Number of destinations that have no problem."""
-    pauses: tuple[PauseView, ...] = ()
-    """Active pauses of destinations, tenants, handlers and credential scopes."""
-    stuck: StuckDelivery | None = None
-    """The example of the first blocker in ``health`` that keeps deliveries waiting."""
-    accepted_at: int | None = None
+    pauses: tuple[PauseView, ...]
+    """The active pauses that affect the work in view."""
+    accepted_at: int | None
     """When the last delivery was accepted."""
-    delivered_at: int | None = None
-    """Time of the last success among the sampled destinations."""
-    dead_before: Count = NONE
-    """Open dead letters older than the time window. Counted only if the window has none."""
-    unreleased: bool = False
-    """Whether a replay has been started but no worker is running to process it."""
-    startable: Count | None = None
+    startable: Count | None
     """Due deliveries that limits allow to start now. None in the view of one tenant."""
-    failures: FailureReport | None = None
-    """The most urgent current failures. ``Overview.system_summary`` always sets this."""
-    unlisted: int = 0
-    """Number of destinations with a problem that a limit kept out of ``standings``."""
-    unlisted_dead: int = 0
-    """Number of their dead letters in the time window."""
-    health: HealthReport | None = None
-    """The blockers, from which ``cause`` is derived. ``Overview.system_summary`` always sets this."""
-
-    @property
-    def dead(self) -> int:
-        """Number of dead letters in the time window."""
-        return sum(health.total for health in self.standings) + self.unlisted_dead
+    dead: int
+    """Number of open dead letters in the time window."""
+    failures: FailureReport
+    """The most urgent current failures."""
+    health: HealthReport
+    """The blockers, from which ``cause`` is derived."""
+    delivered_at: int | None = None
+    """Time of the last success. Only a brief summary whose ``cause`` is FINE has it."""
+    standings: tuple[DestinationSummary, ...] = ()
+    """Destinations that are unhealthy or have a failed backlog, worst first."""
 
 
 @dataclass(frozen=True, slots=True)

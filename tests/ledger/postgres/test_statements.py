@@ -474,9 +474,6 @@ def test_open_dead_letters_are_found_and_counted_by_their_indexes(
             assert_no_scan(
                 explain_query(conn, lambda tx, m=make, args=extra_args, f=filters: m(tx, f, *args)), str(filters)
             )
-    for node in explain_query(conn, lambda tx: count_statement(tx, DeadLetterFilter(), applied=True)):
-        if node.get("Relation Name") in ("attempt", "transition"):
-            assert "seq" in node.get("Index Cond", ""), "what shows that a delivery took effect is read for all of them"
 
 
 # --- inside the functions ------------------------------------------------------------------------------

@@ -60,8 +60,6 @@ def show(visit: UserContext) -> Response:
     window_us = max(1, now - (read_past(since, now, "since", zone=UTC) or 0))
     summary = Overview(visit.app.ledger).brief_summary(tenant=visit.tenant)
     report, health = summary.failures, summary.health
-    assert report is not None
-    assert health is not None
     leading = _leading_blocker(summary)
     listed = list(filter(_is_listed, health.blockers))
     others = [blocker for blocker in without_failure_rows(listed, report) if blocker is not leading]
@@ -111,7 +109,7 @@ def _unacknowledged_failures(visit: UserContext, report: FailureReport) -> set[s
 
 def _leading_blocker(summary: SystemSummary) -> WorkBlocker | None:
     """Return the most severe problem, unless the table of failure groups presents it."""
-    problems = summary.health.problems if summary.health and summary.cause is not OverallStatus.EMPTY else []
+    problems = summary.health.problems if summary.cause is not OverallStatus.EMPTY else []
     problems = [blocker for blocker in problems if blocker.code is not BlockerCode.DEAD_LETTERS]
     if _has_failing_jobs(summary):
         problems = [blocker for blocker in problems if not is_tenant_destination(blocker)]
@@ -124,7 +122,7 @@ def _is_failing_job(group: FailureGroup) -> bool:
 
 
 def _has_failing_jobs(summary: SystemSummary) -> bool:
-    return summary.failures is not None and any(map(_is_failing_job, summary.failures.groups))
+    return any(map(_is_failing_job, summary.failures.groups))
 
 
 def _is_listed(blocker: WorkBlocker | BlockerTotal) -> bool:
@@ -138,8 +136,7 @@ def _is_listed(blocker: WorkBlocker | BlockerTotal) -> bool:
 def _pause_of(summary: SystemSummary, blocker: WorkBlocker | None) -> PauseView | None:
     if blocker is None or blocker.code is not BlockerCode.PAUSED:
         return None
-    pauses = filter(None, (summary.pause, *summary.pauses))
-    return next((pause for pause in pauses if (pause.kind, pause.name) == (blocker.scope, blocker.name)), None)
+    return next((pause for pause in summary.pauses if (pause.kind, pause.name) == (blocker.scope, blocker.name)), None)
 
 
 def destination_param(standing: DestinationSummary) -> str:
@@ -195,7 +192,7 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
         return Headline("todo", "", "No deliveries yet", ready_text)
     if (blocker := _leading_blocker(found)) is not None:
         return _blocker_headline(visit, blocker, now)
-    if found.failures is not None and (found.failures.total or not found.failures.complete):
+    if found.failures.total or not found.failures.complete:
         return _failures_headline(visit, found.failures, unacknowledged)
     if found.cause is OverallStatus.WAITS:
         title = f"{due_text} {_verb_for_count(due.count)} due{oldest_text}"
@@ -205,7 +202,7 @@ def headline(visit: UserContext, found: SystemSummary, unacknowledged: Collectio
         return Headline(
             "ok", "off", title, "Due deliveries are being processed. Dead letters are sent only if you replay them."
         )
-    if found.health is not None and found.health.problems:
+    if found.health.problems:
         return _blocker_headline(visit, found.health.problems[0], now)
     lead = (
         "Nothing is due."

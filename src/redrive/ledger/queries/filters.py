@@ -115,14 +115,6 @@ def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.Colum
     return sa.and_(evidence.exists(), *(~success.exists() for success in _success_subqueries(seq)))
 
 
-def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-    """Build a condition that a delivery took effect. For a dead delivery, the success was reported too late.
-
-    This uses one EXISTS over a UNION ALL. Given two joined by OR, PostgreSQL may evaluate each for the whole table.
-    """
-    return sa.union_all(*_success_subqueries(seq)).exists()
-
-
 def _success_subqueries(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
     """Build the subqueries for a delivery's successful attempt and for a success reported later."""
     success = attempt.alias("success")

@@ -41,7 +41,6 @@ from redrive.ledger.queries.filters import (
     keys_between,
     scan_end,
     time_range_clauses,
-    took_effect,
     was_replayed,
 )
 from redrive.ledger.queries.order_keys import key_clauses, key_columns
@@ -175,13 +174,10 @@ def _dead_page(tx: Tx, statement: Select, limit: int) -> tuple[list[tuple[int, D
     return pairs, _dead_cursor(views[-1].delivery, views[-1].generation) if len(rows) > limit else None
 
 
-def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> list[DeadLetterCount]:
-    """Count matching dead letters by destination, cause and category, largest group first.
-
-    With ``applied``, count only those that are known to have taken effect.
-    """
+def count_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
+    """Count matching dead letters by destination, cause and category, largest group first."""
     prefer_index_scans(tx)
-    rows = fetch(tx, count_statement(tx, filters, applied=applied))
+    rows = fetch(tx, count_statement(tx, filters))
     # Messages are not always imported in the order of their failures.
     counts = [DeadLetterCount(*(*row[:-2], min(row[-2:]), max(row[-2:]))) for row in rows]
     return sorted(counts, key=lambda group: (-group.count, group.destination, group.cause, group.category))
@@ -456,7 +452,7 @@ def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit:
     return statement.order_by(*(column.desc() for column in order)).limit(limit + 1)
 
 
-def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> Select:
+def count_statement(tx: Tx, filters: DeadLetterFilter) -> Select:
     """Build the dead letter count query. Open dead letters can be grouped with an index-only scan."""
     dead = dead_letter.c
     root = _dead_from_clause(tx, filters)
@@ -471,7 +467,7 @@ def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False)
             sa.func.max(dead.dead_letter).label("newest"),
         )
         .select_from(root)
-        .where(*clauses, *([took_effect(dead.seq)] if applied else []))
+        .where(*clauses)
         .group_by(dead.destination, dead.cause, dead.category)
         .subquery("groups")
     )

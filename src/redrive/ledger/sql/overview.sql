@@ -17,9 +17,9 @@ GROUP BY d.destination
 
 -- name: overview_attempts (postgres)
 -- Attempts of the newest and the most recently replayed deliveries of a destination:
--- when each attempt ended, how, its category and status, how long it took,
--- and at which worker. $1 destination $2 how many deliveries $3 ended since
-SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
+-- when each attempt ended, how, its category and status, and how long it took.
+-- $1 destination $2 how many deliveries $3 ended since
+SELECT a.ended_at, a.outcome, a.category, a.status, a.duration
 FROM (
   (SELECT seq FROM {schema}.delivery
   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, 9223372036854775807)
@@ -41,7 +41,7 @@ WHERE a.ended_at >= $3::bigint AND a.flags & 128 = 0  -- a snooze is not a failu
   AND a.fence > 0  -- nor is an imported message's failure one of the destination
 
 -- name: overview_attempts (sqlite)
-SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
+SELECT a.ended_at, a.outcome, a.category, a.status, a.duration
 FROM (
   SELECT seq FROM (
     SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?2
@@ -106,6 +106,3 @@ WHERE destination_id = $1::text
 -- Like overview_destinations, for the disabled destinations and the given ones. $1 JSON array of IDs
 SELECT destination_id, tenant, name, enabled, updated_at, disabled_at, disabled_why, probe_at FROM {schema}.destination
 WHERE enabled = 0 OR destination_id IN (SELECT json_array_elements_text($1::text::json))
-
--- name: overview_destination_count
-SELECT count(*) FROM {schema}.destination
