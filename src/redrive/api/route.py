@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, get_type_hints
 
@@ -12,6 +13,7 @@ from redrive.wire.paths import find_placeholders
 from redrive.wire.request import RestRequest
 
 
+@dataclass(eq=False)
 class ApiRoute:
     """A route, its view function and the operation whose access it requires.
 
@@ -26,14 +28,11 @@ class ApiRoute:
             declares its parameters as a pydantic model in its argument ``given``.
     """
 
-    def __init__(
-        self, method: str, path: str, view: Callable[..., Any], operation: Operation, request: RestRequest | None = None
-    ) -> None:
-        self.method = method
-        self.path = path
-        self.view = view
-        self.operation = operation
-        self.request = request
+    method: str
+    path: str
+    view: Callable[..., Any]
+    operation: Operation
+    request: RestRequest | None = None
 
     @property
     def name(self) -> str:

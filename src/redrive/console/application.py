@@ -245,11 +245,9 @@ class Console:
             Route("/sign-out", self._sign_out, methods=["POST"]),
             Route("/theme", self._cycle_theme, methods=["POST"]),
             Route("/metrics", MetricsEndpoint(app, self._access, self._denials).answer, methods=["GET"]),
-            *(Route(path, self._page_endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
-            *(Route(path, self._action_endpoint(action), methods=["POST"]) for path, action in ACTIONS.items()),
-            Route(
-                "/{path:path}", self._page_endpoint(_page_not_found), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]
-            ),
+            *(Route(path, self._endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
+            *(Route(path, self._endpoint(action.act, action), methods=["POST"]) for path, action in ACTIONS.items()),
+            Route("/{path:path}", self._endpoint(_page_not_found), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
         ]
         self._router = Router(routes, redirect_slashes=False)
 
@@ -258,15 +256,9 @@ class Console:
 
     # --- pages ---------------------------------------------------------------------------------------
 
-    def _page_endpoint(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
+    def _endpoint(self, page: Page, action: Action | None = None) -> Callable[[Request], Awaitable[Response]]:
         async def endpoint(request: Request) -> Response:
-            return await self._handle_request(request, page, None)
-
-        return endpoint
-
-    def _action_endpoint(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
-        async def endpoint(request: Request) -> Response:
-            return await self._handle_request(request, action.act, action)
+            return await self._handle_request(request, page, action)
 
         return endpoint
 

@@ -148,16 +148,15 @@ def build_duration_chart(slices: Sequence[TimeBucket]) -> LineChart | None:
 
 def progress_segments(progress: ReplayProgress) -> list[tuple[str, float, float]]:
     """Return the segments of a replay's progress bar as (CSS class, start, width), in percent."""
-    counts = {
-        "f-ok": progress.delivered,
-        "f-run": progress.in_flight,
-        "f-bad": progress.failed,
-        "f-skip": progress.skipped,
-        "f-rest": progress.remaining,
-    }
+    counts = (progress.delivered, progress.in_flight, progress.failed, progress.skipped, progress.remaining)
+    return bar_segments(counts, progress.selected)
+
+
+def bar_segments(counts: Sequence[int], total: int) -> list[tuple[str, float, float]]:
+    """Lay out the succeeded, running, failed, skipped and remaining work as (CSS class, start, width), in percent."""
     segments, start = [], 0.0
-    for css_class, count in counts.items():
-        width = 100 * count / max(progress.selected, 1)
+    for css_class, count in zip(("f-ok", "f-run", "f-bad", "f-skip", "f-rest"), counts, strict=True):
+        width = 100 * count / max(total, 1)
         if count:
             segments.append((css_class, round(start, 2), round(width, 2)))
         start += width

@@ -48,10 +48,9 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
     try:
         with non_idempotent_write(repeatable=not any(event.unique for event in given.events)):
             results = await caller.app.publish_many_async(events)
-    except InvalidInput as exc:
-        raise _with_index(
-            exc, events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes)
-        ) from None
+    except InvalidInput:  # find the event at fault, so that the error has its index
+        convert_each(events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes))
+        raise
     return PageResponse(
         [PublishedEvent(result.event_id, result.created, result.deliveries, result.warning) for result in results]
     )
@@ -139,7 +138,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
     try:
         with non_idempotent_write(repeatable=not any(job.unique for job in given.jobs)):
             results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)
-    except InvalidInput as exc:
+    except InvalidInput:  # find the job at fault, so that the error has its index
         allow_unknown, max_bytes = given.allow_unknown, app.max_payload_bytes
 
         def check(job: JobSpec) -> object:
@@ -148,7 +147,8 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
                 job, handler, allow_unknown, max_bytes, lambda: caller.now, app._registered_policy, encrypt=app._encrypt
             )
 
-        raise _with_index(exc, jobs, "jobs", check) from None
+        convert_each(jobs, "jobs", check)
+        raise
     return PageResponse(
         [
             EnqueuedJob(result.delivery_id, result.created, result.state_at_enqueue, result.replaced)
@@ -170,17 +170,6 @@ def convert_each[T](items: Sequence[Any], name: str, convert: Callable[[Any], T]
             exc.param = f"{name}[{index}].{exc.param}"
             raise
     return converted_items
-
-
-def _with_index[T](exc: InvalidInput, items: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
-    """Return the first invalid item's error with its index in ``param``, or ``exc`` if each item is valid alone."""
-    for index, item in enumerate(items):
-        try:
-            check(item)
-        except InvalidInput as item_error:
-            item_error.param = f"{name}[{index}].{item_error.param}"
-            return item_error
-    return exc
 
 
 ROUTES: Final = (

@@ -5,6 +5,7 @@ from typing import Final
 from starlette.responses import Response
 
 from redrive.console.action_results import ActionResult
+from redrive.console.charts import bar_segments
 from redrive.console.formatting import DISPOSITIONS, Badge, plural
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
@@ -124,10 +125,4 @@ def _headline(view: BatchView) -> Headline:
 
 def _progress_segments(view: BatchView) -> list[tuple[str, float, float]]:
     """Return the segments of a batch's progress bar as (CSS class, start, width), in percent."""
-    counts = (view.succeeded, view.running, view.dead, view.cancelled, view.waiting)
-    segments, start = [], 0.0
-    for css_class, count in zip(("f-ok", "f-run", "f-bad", "f-skip", "f-rest"), counts, strict=True):
-        if count:
-            segments.append((css_class, round(start, 2), round(100 * count / view.total, 2)))
-            start += 100 * count / view.total
-    return segments
+    return bar_segments((view.succeeded, view.running, view.dead, view.cancelled, view.waiting), view.total)

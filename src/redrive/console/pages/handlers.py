@@ -7,6 +7,7 @@ from starlette.responses import Response
 from redrive.console import time_charts
 from redrive.console.action_results import ActionResult
 from redrive.console.failure_table import handler_failures
+from redrive.console.filters import WINDOWS
 from redrive.console.formatting import Badge
 from redrive.console.pages.workers import status_badge
 from redrive.console.request_context import UserContext
@@ -18,7 +19,6 @@ from redrive.errors import InvalidInput
 from redrive.health.handlers import HandlerDetail, HandlerStatistics, HandlerSummary
 from redrive.ledger.records import PauseView
 
-RANGES: Final = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 _DEFAULT_RANGE: Final = "1h"
 _PAUSED: Final = Badge("pause", "warn", "paused")
 _STALLED: Final = Badge("warn", "bad", "stalled")
@@ -41,7 +41,7 @@ def list_handlers(visit: UserContext) -> Response:
         throughput=time_charts.build_throughput(*statistics.throughput(window_us)),
         bars=time_charts.stacked_bars,
         percent=format_percent,
-        ranges=RANGES,
+        ranges=WINDOWS,
         since=since,
         link_range=None if since == _DEFAULT_RANGE else since,
     )
@@ -76,7 +76,7 @@ def show(visit: UserContext) -> Response:
         ],
         worker_badge=status_badge,
         percent=format_percent,
-        ranges=RANGES,
+        ranges=WINDOWS,
         since=since,
     )
 
@@ -128,8 +128,8 @@ def _limit_scope(visit: UserContext) -> Gate:
 def _selected_range(visit: UserContext) -> tuple[str, int]:
     """Return the ``since`` parameter and its length in microseconds."""
     since = visit.param("since") or _DEFAULT_RANGE
-    if since not in RANGES:
-        raise InvalidInput(f"since must be one of: {', '.join(RANGES)}", param="since")
+    if since not in WINDOWS:
+        raise InvalidInput(f"since must be one of: {', '.join(WINDOWS)}", param="since")
     return since, duration_us(since, "since")
 
 

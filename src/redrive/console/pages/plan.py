@@ -307,14 +307,7 @@ def _render_preview(
             ),
             *preflight_checks(visit, shown_preview, needs_approval),
         ],
-        replay_notes=replay_notes(
-            retryable=shown_preview.retryable,
-            last_replay=shown_preview.last_replay,
-            order_warnings=shown_preview.order_warnings,
-            chord_members=shown_preview.chord_members,
-            errbacks_run=shown_preview.errbacks_run,
-            checkpoints=shown_preview.checkpoints,
-        ),
+        replay_notes=list(replay_notes(shown_preview.as_dict())),
         search_box=None if selected.deliveries else SEARCH.box(visit),
         later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming
         kept=blockers[0] if blockers and not current_preview.selected else None,  # why nothing can be replayed

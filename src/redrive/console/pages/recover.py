@@ -189,6 +189,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
     left_out = Counter(replay.left_out) - Counter({ExclusionReason.ELSEWHERE: sum(replay.stopped_replays.values())})
     listed_count = sum(replay.left_out.values()) + sum(preview.retry.skipped.values())
     counted = preview.left_out + preview.retry.already_due + preview.retry.skipped.get("awaiting_turn", 0)
+    notes = widest.replay.as_dict() | {"retryable": replay.retryable, "order_warnings": replay.order_warnings}
     return _render(
         visit,
         "preview",
@@ -201,14 +202,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         stopped_replays=describe_excluding(visit, replay.stopped_replays),
         unaffected_count=listed_count - counted,  # so that the figures add up to the table
         checks=checks,
-        replay_notes=replay_notes(
-            retryable=replay.retryable,
-            last_replay=widest.replay.last_replay,
-            order_warnings=replay.order_warnings,
-            chord_members=widest.replay.chord_members,
-            errbacks_run=widest.replay.errbacks_run,
-            checkpoints=widest.replay.checkpoints,
-        ),
+        replay_notes=list(replay_notes(notes)),
         options=[
             *(selection.deliveries or options(visit, _query(visit))),
             *(["--include-retryable"] if replay.retryable else []),

@@ -1,7 +1,7 @@
 """The replay list, and the pre-flight checks for a plan."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
@@ -121,26 +121,20 @@ def check_duplicate_risk(
     return PreflightCheck("unsure", "warn", f"{unknown_count - error_count:,} may be processed twice", message)
 
 
-def replay_notes(
-    *,
-    retryable: int,
-    last_replay: int,
-    order_warnings: Sequence[str] = (),
-    chord_members: int = 0,
-    errbacks_run: int = 0,
-    checkpoints: int = 0,
-) -> list[PreflightCheck]:
-    """Return the notes to show beside the button that confirms a replay, given these fields of its preview."""
-    notes = [PreflightCheck("retry", "off", "Retryable jobs included", retryable_text(retryable))] if retryable else []
-    if checkpoints:
-        notes.append(PreflightCheck("retry", "off", "Checkpoints", checkpoint_text(checkpoints)))
-    if last_replay:
-        notes.append(PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay)))
-    if chord_members:
-        notes.append(PreflightCheck("warn", "warn", "Chord members", chord_text(chord_members)))
-    if errbacks_run:
-        notes.append(PreflightCheck("warn", "warn", "Errbacks have run", errbacks_text(errbacks_run)))
-    return notes + [PreflightCheck("warn", "warn", "Sequence order", warning) for warning in order_warnings]
+def replay_notes(preview: Mapping[str, Any]) -> Iterator[PreflightCheck]:
+    """Yield the notes to show beside the button that confirms a replay, given its preview in stored form."""
+    if retryable := preview.get("retryable"):
+        yield PreflightCheck("retry", "off", "Retryable jobs included", retryable_text(retryable))
+    if checkpoints := preview.get("checkpoints"):
+        yield PreflightCheck("retry", "off", "Checkpoints", checkpoint_text(checkpoints))
+    if last_replay := preview.get("last_replay"):
+        yield PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay))
+    if chord_members := preview.get("chord_members"):
+        yield PreflightCheck("warn", "warn", "Chord members", chord_text(chord_members))
+    if errbacks_run := preview.get("errbacks_run"):
+        yield PreflightCheck("warn", "warn", "Errbacks have run", errbacks_text(errbacks_run))
+    for warning in preview.get("order_warnings", ()):
+        yield PreflightCheck("warn", "warn", "Sequence order", warning)
 
 
 def preflight_checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:
