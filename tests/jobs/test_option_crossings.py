@@ -167,10 +167,9 @@ def test_job_cannot_retry_a_sensitive_job_forever_with_unchanged_corrections(rig
 
 
 def test_batch_waits_for_a_member_that_its_worker_wrongly_took_for_expired(rig, open_app, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(LedgerJobControl, "expired", lambda self, lease: True)  # as if the worker's clock were ahead
-        hasty = open_app()
-        hasty.handler("ping", expires="1h")(echo)
+    monkeypatch.setattr(LedgerJobControl, "expired", lambda self, lease: True)  # as if the worker's clock were ahead
+    hasty = open_app()
+    hasty.handler("ping", expires="1h")(echo)
     hasty.run(burst=True)
     batch = open_app().batch([JobSpec("ping")], allow_unknown=True)
     hasty.run(burst=True)
