@@ -20,11 +20,12 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
+from redrive.access.request import REQUIRED
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role, require_permission
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.selectors import refuse_missing
-from redrive.domain.values import tenant_name
+from redrive.domain.values import check_label, check_reason, tenant_name
 from redrive.errors import Forbidden
 from redrive.process.argument_types import parameter_names, reports_wrong_types, require_type
 from redrive.worker.parent_tenant import require_tenant
@@ -207,7 +208,8 @@ def operation[**P, R](
     customer may call it, its route is a GET, or ``changes`` is false. An operation that changes state is refused
     inside the caller's transaction, and its ``tenant`` is always one of its ``selectors``.
 
-    An integer ``tenant`` is passed on as its decimal text.
+    ``reason``, and the ``actor`` of a change, must be valid in the audit log. An integer ``tenant`` is passed on as its
+    decimal text.
     """
     changes = changes and role > Role.VIEWER and not read_only and (route is None or route.method != "GET")
     selectors = (*selectors, "tenant") if changes else selectors
@@ -229,6 +231,7 @@ def operation[**P, R](
         names = parameter_names(method)
         takes_options = _takes_options(method)
         tenant_position = names.index("tenant") if "tenant" in names else None
+        defaults = inspect.unwrap(method).__kwdefaults__ or {}
 
         @functools.wraps(method)
         def authorized(*args: Any, **kwargs: Any) -> R:
@@ -238,6 +241,11 @@ def operation[**P, R](
             _refuse_text_switches(method, arguments)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
+            given = {name for name, value in arguments.items() if value is not defaults.get(name, REQUIRED)}
+            if "reason" in given:
+                check_reason(arguments["reason"])
+            if "actor" in given and changes:
+                check_label(arguments["actor"], "actor")
             is_keyed = kwargs.get("idempotency_key") is not None  # the caller's retry finds a keyed creation again
             if changes and not is_keyed and not composed:  # a composed operation's steps make this check
                 require_no_transaction(action)

@@ -167,6 +167,16 @@ def restrict_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor:
     return filters.replace(**without_none(tenant=tenant, event_types=patterns))
 
 
+def check_names(tx: Tx, actor: str, filters: DeadLetterFilter | DeliveryFilter) -> None:
+    """Raise :class:`NotFound` if filters without a match have an unknown destination, handler or tenant.
+
+    Restricted actors skip the check, which would reveal names outside their scope.
+    """
+    names = {"destination": filters.destination, "handler": filters.handler, "tenant": filters.tenant}
+    if is_unrestricted_actor(actor) and (error := scope_names.unknown_name_error(tx, **names)):
+        raise error
+
+
 # Destinations
 
 

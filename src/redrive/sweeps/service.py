@@ -18,7 +18,7 @@ from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
 from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND, TEN_YEARS
-from redrive.domain.values import check_reason, tenant_name, utc_us
+from redrive.domain.values import tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.scope_names import register_policy
@@ -213,8 +213,6 @@ class Sweeps:
             reason: Recorded in the audit log.
             actor: Recorded in the audit log.
         """
-        if reason is not None:
-            check_reason(reason)
         details = json.dumps({"policies": sorted(self._policies), "force": force})
         was_installed = self._lifecycle(database).uninstall(
             lambda: self._ledger().transact_sync(
@@ -375,7 +373,6 @@ class Sweeps:
 
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
-        check_reason(reason)
         require_original(self._ledger())
         policy, target = self._policy_and_target(sweep)
         self._readiness.require(policy)
@@ -399,7 +396,6 @@ class Sweeps:
     @translate_errors()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
-        check_reason(reason)
         target = self._target_of(sweep)
         cancel_sweep(target, sweep, reason, actor, self._now)
         self._audit("sweep.cancelled", sweep, reason, actor)
@@ -491,7 +487,6 @@ class Sweeps:
                 rows is starting.
             ConfigError: The database role lacks a privilege.
         """
-        check_reason(reason)
         policy, target, tenants = self._archive_of(sweep, tenant, actor)
         scope = {"tenants": None if tenants is None else sorted(tenants)}
         choices = RestoreOptions(**without_none(**options))
@@ -531,7 +526,6 @@ class Sweeps:
         Raises:
             Conflict: The sweep has no archive, or it has been erased.
         """
-        check_reason(reason)
         until_at = utc_us(until, "until")
         if not 0 < until_at - self._now() <= TEN_YEARS:
             message = f"the undo period cannot end at {format_iso(until_at)}"
@@ -573,8 +567,6 @@ class Sweeps:
             reason: Reason to record in the audit log.
             actor: Who records the move.
         """
-        if reason is not None:
-            check_reason(reason)
         old, new = (str(key) if isinstance(key, str | UUID) else tenant_name(key) for key in (old, new))
         move = TenantMove(self._known, old, new, policies)
         describe_change(f"move {move.records.total():,} archived records from tenant {old} to {new}")
@@ -659,7 +651,6 @@ class Sweeps:
         Raises:
             NotFound: No sweep has archived rows of the tenant, or the table does not exist.
         """
-        check_reason(reason)
         require_original(self._ledger())
         erasure = self._select_for_erasure(tenant, options, actor)
         scope = {"tenants": [tenant], "table": options.get("table"), "columns": sorted(options.get("key") or ())}

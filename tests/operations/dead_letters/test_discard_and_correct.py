@@ -156,7 +156,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
 
     releases = Releases(harness.ledger)
     if first == "release":
-        step: Any = lambda tx, now: steps.advance_replay(tx, now, plan.id, Scanner())  # noqa: E731
+        step: Any = lambda tx, now: steps.advance_replay(tx, now, plan.id, Scanner(), harness.ledger)  # noqa: E731
         second = lambda: LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="test data")  # noqa: E731
     else:
         step = lambda tx, now: close_dead_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731

@@ -10,7 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from redrive.domain.values import check_label, check_reason, check_slug
+from redrive.domain.values import check_slug
 from redrive.errors import Conflict
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
@@ -120,10 +120,7 @@ class EnvironmentChanger:
 
     def _check_request(self) -> int:
         """Validate the arguments against the ledger, and return the number of its pending migrations."""
-        check_label(self.actor, "actor")
         check_slug(self.previous_environment, "from_environment")
-        if self.reason is not None:
-            check_reason(self.reason)
         migrations = opening.pending_migrations(self.url).todo
         stored = opening.read_environment(self.url)
         if self.previous_environment == self.environment:

@@ -14,7 +14,6 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.values import check_label
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import scope_names
 from redrive.ledger.queries.ambiguity import assess_effects
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
@@ -102,18 +101,9 @@ class BulkRun[B: BulkBatch](ABC):
         )
 
     def check_names(self, report: BulkReport) -> BulkReport:
-        """Return this run's report. If nothing matched, first raise :class:`NotFound` for a misspelled name.
-
-        Restricted actors skip the check, which would reveal other tenants' names.
-        """
-        filters = self._deliveries
-        if report.count or report.skipped or not isinstance(filters, DeliveryFilter):
-            return report
-        names = {"destination": filters.destination, "handler": filters.handler, "tenant": filters.tenant}
-        if is_unrestricted_actor(self._actor) and (
-            error := self._ledger.read_sync(lambda tx: scope_names.unknown_name_error(tx, **names))
-        ):
-            raise error
+        """Return this run's report. If nothing matched, first raise :class:`NotFound` for a misspelled name."""
+        if not report.count and not report.skipped and isinstance(self._deliveries, DeliveryFilter):
+            self._ledger.read_sync(partial(lookup.check_names, actor=self._actor, filters=self._deliveries))
         return report
 
     def _run_batch(self, seqs: Sequence[int]) -> Iterator[B]:

@@ -7,7 +7,6 @@ from redrive.access.declaration import BY_EVENT_TYPE, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.filters import SELECTORS, UnfinishedOptions
 from redrive.domain.selectors import OMITTED
-from redrive.domain.values import check_reason
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.cancel.cancellation import select_cancellation
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport, SeenCancellation
@@ -67,7 +66,6 @@ class CancelMixin(OperationHost):
             Conflict: The single delivery has finished, the selection has changed since ``seen``, or closing the dead
                 letters needs approval. With ``resolved``, also raised afterwards if a listed delivery is pending.
         """
-        check_reason(reason)
         return select_cancellation(self._apis, deliveries, options, actor, seen).apply(reason)
 
     @operation(

@@ -15,7 +15,6 @@ from redrive.domain.message import decode
 from redrive.domain.message_copy import ConfiguredQueue
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.recovery import CHECKPOINT_DROPPED
-from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import discard
@@ -54,7 +53,6 @@ class Correction:
     """One user's correction of a dead letter."""
 
     def __init__(self, app: CorrectingApp, actor: str, *, allow_in_doubt: bool) -> None:
-        check_label(actor, "actor")
         self._app = app
         self._actor = actor
         self._allow_in_doubt = allow_in_doubt
@@ -62,7 +60,6 @@ class Correction:
 
     def submit(self, delivery_id: str, payload: Any, reason: str) -> DeliveryView:
         """Close the dead letter and enqueue its successor in one transaction. Return the successor."""
-        check_reason(reason)
         selection = Selection(deliveries=(delivery_id,))
 
         def write(tx: Tx, now: int) -> DeliveryView:

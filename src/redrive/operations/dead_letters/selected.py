@@ -8,6 +8,7 @@ from functools import partial
 from itertools import batched, zip_longest
 from typing import Any, Final
 
+from redrive.access import lookup
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.identity import to_text
 from redrive.domain.selectors import without_none
@@ -21,7 +22,6 @@ from redrive.ledger.tables.replay_plans import lock_dead_letters
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.replays.preview import (
     Selection,
-    check_names,
     non_dead_deliveries,
     restrict_selection,
     selected_pages,
@@ -95,7 +95,7 @@ def preview_selected(tx: Tx, selection: Selection, actor: str) -> DiscardPreview
             hint="to see a delivery's history, run: redrive show ID",
         )
     if not numbers_by_seq:
-        check_names(tx, selection, actor)
+        lookup.check_names(tx, actor, selection.filter)
     delivery_ids = tuple(delivery_id for delivery_id, _, _ in digest_entries)
     return DiscardPreview(
         len(numbers_by_seq),

@@ -10,7 +10,7 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
@@ -83,7 +83,6 @@ class DeadLetters:
         Raises:
             Conflict: The selection has changed since ``seen``.
         """
-        check_reason(reason)
         preview = self.preview(selection, actor=actor)
         _check_unchanged(preview, seen)
         after = json.dumps({"dead_letters": preview.count, "approver": actor, "asked": selection.as_dict()})
@@ -124,8 +123,6 @@ class DeadLetters:
         Raises:
             Forbidden: ``expected`` is set, and the actor is limited to some event types.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
         if expected:
             _MARKING.authorize(actor)
         current = self.preview(selection, actor=actor)
@@ -173,8 +170,6 @@ class DeadLetters:
         Raises:
             NotFound: There is no such mark, or it covers a tenant to which the actor has no access.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
         mark = next((mark for mark in self.list_expected(actor=actor) if mark.id == cause_id), None)
         if mark is None:
             hint = "to list them, run: redrive dead expected"

@@ -13,7 +13,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import is_django_queue
 from redrive.domain.stack import StackFrame, decode_stack
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.interrupt import interrupt_attempt
@@ -116,7 +116,6 @@ class Hangs:
             actor: User to authorize and record in the audit log.
         """
         check_label(handler, "handler")
-        check_reason(reason)
         owner = lookup.only_tenant(actor, tenant)
         scope = Gate(GateKind.HANDLER, handler) if owner is None else Gate(GateKind.TENANT, owner)
 

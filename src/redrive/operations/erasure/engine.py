@@ -18,7 +18,7 @@ from redrive.domain.actor import DEFAULT_TENANT, Actor
 from redrive.domain.handlers import ALERT_TENANT
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR, SECOND
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.pauses import ERASURE_REASON, create_pause
@@ -70,7 +70,6 @@ class TenantEraser:
     def start(self, tenant: str, *, actor: str, reason: str) -> TenantErasure:
         """Record an erasure, revoke the tenant's access and pause its work, unless an erasure is already running."""
         _check_erasable(tenant)
-        check_reason(reason)
 
         def write(tx: Tx, now: int) -> TenantErasure:
             prefer_index_scans(tx)

@@ -6,7 +6,6 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
 from redrive.domain.actor import Role
-from redrive.domain.values import check_reason
 from redrive.errors import NotFound
 from redrive.operations.erasure.engine import TenantEraser
 from redrive.operations.erasure.records import TenantErasure
@@ -61,7 +60,6 @@ class Erasures:
         Raises:
             NotFound: The tenant has no data, and has never been erased.
         """
-        check_reason(reason)
         lookup.resolve_tenants(actor, tenant)
         self._eraser.require_original()
         if not missing_ok:

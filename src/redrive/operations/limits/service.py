@@ -16,7 +16,7 @@ from redrive.domain.actor import Role
 from redrive.domain.etags import ETag, check_etag
 from redrive.domain.identity import is_id
 from redrive.domain.limits import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, limit_scopes, scope_names, service_limits
@@ -165,9 +165,7 @@ class Limits:
             InvalidInput: No field was given, the limit is not valid for this scope, or the name is a pattern.
             NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
-        self._check_scope(gate, actor)
-        if reason is not None:
-            check_reason(reason)
+        limit_scopes.validate_limit(gate, Limit())
         if not options:
             hint = "specify a rate, concurrency, weight, max_waiting or exempt"
             raise InvalidInput("nothing to set", param="limit", hint=hint)
@@ -210,9 +208,7 @@ class Limits:
             NotFound: The scope has no limit.
             Conflict: The limit comes from the configuration or differs from ``seen``.
         """
-        self._check_scope(gate, actor)
-        if reason is not None:
-            check_reason(reason)
+        limit_scopes.validate_limit(gate, Limit())
 
         def write(tx: Tx, now: int) -> LimitScope:
             scope = effective_scope(tx, actor, gate, is_stored=_has_limit(tx, gate))
@@ -237,8 +233,7 @@ class Limits:
         Raises:
             NotFound: The scope is not blocked and has no open circuit breaker.
         """
-        self._check_scope(gate, actor)
-        check_reason(reason)
+        limit_scopes.validate_limit(gate, Limit())
 
         def write(tx: Tx, now: int) -> LimitScope:
             row = limit_scopes.load_row(tx, gate)
@@ -263,11 +258,6 @@ class Limits:
 
         for error in self._ledger.transact_sync(write):
             _log.warning("%s; in the configuration, %s", error.message, error.hint)
-
-    def _check_scope(self, scope: Gate, actor: str) -> None:
-        """Raise an error unless ``scope`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
-        limit_scopes.validate_limit(scope, Limit())
-        check_label(actor, "actor")
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Return the configured limits, with the concurrency of internal destinations and job types as defaults."""

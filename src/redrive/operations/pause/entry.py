@@ -9,7 +9,7 @@ from redrive.domain.actor import Role
 from redrive.domain.filters import ScopeOptions
 from redrive.domain.selectors import OMITTED
 from redrive.domain.units import SECOND
-from redrive.domain.values import check_reason, duration_us
+from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.records import DeliveryView, format_iso
@@ -132,7 +132,6 @@ class PauseMixin(OperationHost):
             NotFound: The scope is not paused, or the ID is unknown.
             Conflict: The delivery is not held, or the replay is not halted.
         """
-        check_reason(reason)
         if subject is OMITTED:
             return ScopePause(self._apis, options, actor).resume(reason, force=force, progress=progress)
         return SubjectPause(self._apis, subject, options, actor).resume(reason, attended=attended)

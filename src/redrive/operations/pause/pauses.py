@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from redrive.domain.actor import Actor, Role
+from redrive.domain.actor import within_tenant
 from redrive.domain.filters import ScopeOptions
 from redrive.domain.identity import is_id
 from redrive.domain.limits import Gate, GateKind
@@ -142,7 +142,7 @@ class SubjectPause:
         refuse_unused("an ID", **{name: value for name, value in options.items() if name != "tenant"})
         if (tenant := options.get("tenant", OMITTED)) is not OMITTED:
             refuse_missing({"tenant": tenant})
-            actor = (actor if isinstance(actor, Actor) else Actor(actor, Role.ADMIN)).within(tenant)
+            actor = within_tenant(actor, tenant)
         self._services = services
         self._subject = subject
         self._actor = actor

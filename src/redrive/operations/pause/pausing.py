@@ -14,7 +14,6 @@ from redrive.domain.identity import from_text, to_text
 from redrive.domain.internal import destination_arguments
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.recovery import RecoveryOption
-from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.health.outlook import BacklogOutlook, BacklogSample, assess, sample_scope
 from redrive.ledger.base import Ledger
@@ -65,8 +64,6 @@ class Pausing:
 
         ``for_us`` of None pauses until :meth:`resume`. ``stop_age`` excludes the paused time from ``max_age``.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
             scope = effective_scope(tx, actor, gate)
@@ -85,8 +82,6 @@ class Pausing:
         After a pause with ``stop_age``, deadlines are extended in batches. Workers handle running deliveries, and
         finish the batches if this process crashes. ``progress`` gets the number of batches completed.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
             scope = effective_scope(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
@@ -161,8 +156,6 @@ class Pausing:
 
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
         """Hold a waiting delivery until :meth:`release`. Wait up to ``wait_s`` seconds for a running attempt to end."""
-        check_reason(reason)
-        check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> bool:
@@ -190,8 +183,6 @@ class Pausing:
 
     def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
         """Remove an operator's hold. Return False if the delivery stays held because its destination is disabled."""
-        check_reason(reason)
-        check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> tuple[int, StateRow, bool]:

@@ -14,11 +14,12 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
+from redrive.access import lookup
 from redrive.domain.actor import Actor, event_types_of, is_unrestricted_actor, role_of, tenants_of
 from redrive.domain.limits import Breaker, GateKind, LiteralGate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import SECOND
-from redrive.domain.values import check_label, check_reason
+from redrive.domain.values import check_label
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.lifecycle import reservations
 from redrive.ledger.limits import limit_scopes
@@ -36,15 +37,14 @@ from redrive.operations.dead_letters.selected import dead_between
 from redrive.operations.filtering import Target, read_target, to_filter_fields
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
-from redrive.operations.replays.access import can_be_tested, check_fixed, check_person
+from redrive.operations.replays.access import check_person
 from redrive.operations.replays.blocks import NOTHING_LIFTED, PAUSED, LiftedBlocks, RecoveryBlock, find_blocks
 from redrive.operations.replays.pacing import Pacing
-from redrive.operations.replays.planner import check_plan
+from redrive.operations.replays.planner import check_plan, check_unattended
 from redrive.operations.replays.preview import (
     PlanPreview,
     Selection,
     build_preview,
-    check_names,
     restrict_selection,
     selected_pages,
 )
@@ -74,7 +74,8 @@ class Recovery:
 
     def preview(self, selected_at: int | None) -> RecoveryPreview:
         """Report the effect of :meth:`start`."""
-        selected_at = self._selection_time(selected_at)
+        if selected_at is None:
+            selected_at = selection_time(self._ledger)
         self._wait_for_commits(selected_at)
         preview = self._preview_replay(selected_at)
         retry = self._retry(preview)
@@ -88,11 +89,10 @@ class Recovery:
 
     def start(self, reason: str, seen: SeenRecovery | None) -> RecoveryReport:
         """Check the recovery, apply it and record it."""
-        check_reason(reason)
         check_person()
         if seen is not None and (earlier := self._earlier_result(seen.digest)):
             return earlier
-        preview = self._preview_replay(self._selection_time(None if seen is None else seen.selected_at))
+        preview = self._preview_replay(selection_time(self._ledger) if seen is None else seen.selected_at)
         if seen is not None and seen.digest != preview.digest:
             raise Conflict(
                 "the dead letters, pauses or approval rules have changed since the preview",
@@ -103,9 +103,6 @@ class Recovery:
         result = self._apply(preview, reason)
         self._record(preview.digest, result, reason)
         return result
-
-    def _selection_time(self, requested_at: int | None) -> int:
-        return selection_time(self._ledger) if requested_at is None else requested_at
 
     def _wait_for_commits(self, selected_at: int) -> None:
         """Wait briefly if dead letters are still arriving, so that one committed late does not change the digest."""
@@ -126,7 +123,7 @@ class Recovery:
         replay = build_preview(self._ledger, dead_between(selection, None, selected_at + 1), actor, lifted=lifted)
         replay = replace(replay, left_out=_without(replay.left_out, ExclusionReason.UNDER_WAY))  # these are retried
         if not replay.groups and not self._has_waiting(selected_at):
-            self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
+            self._ledger.read_sync(lambda tx: lookup.check_names(tx, actor, selection.filter))
             blocks = ()  # a mistyped filter must not resume anything
         needs_approval = bool(replay.selected) and self._services.plans.rules().needs_approval(
             replay.selected, len(replay.tenants), role_of(actor)
@@ -147,8 +144,7 @@ class Recovery:
         if replay.selected:
             check_plan(self._rules, self._selection, replay, self._pacing, self._actor)
             if not self._attended:
-                testable = can_be_tested(replay.died)
-                check_fixed(replay.returning, lambda: replay.without_change(restart_counts=False), testable=testable)
+                check_unattended(replay)
 
     def _apply(self, preview: RecoveryPreview, reason: str) -> RecoveryReport:
         """Start the replay, lift the blocks and retry the waiting deliveries. Each step is safe to repeat."""
@@ -188,7 +184,7 @@ class Recovery:
     def _retry(self, preview: RecoveryPreview, reason: str | None = None) -> BulkReport:
         """Retry the waiting deliveries, or only preview that if there is no ``reason``."""
         deliveries = _retry_selection(self._selection)
-        lifted = _lifted(preview) if reason is None else NOTHING_LIFTED
+        lifted = LiftedBlocks.of(preview.blocks) if preview.resume and reason is None else NOTHING_LIFTED
         report = EarlyRetry(
             self._ledger, deliveries, self._actor, preview.selected_at, reason, rate=self._pacing.rate, lifted=lifted
         ).run()
@@ -280,10 +276,6 @@ def _retry_selection(selection: Selection) -> Deliveries:
 
 def _without(counts: Mapping[str, int], *reasons: str) -> dict[str, int]:
     return {reason: count for reason, count in counts.items() if reason not in reasons}
-
-
-def _lifted(preview: RecoveryPreview) -> LiftedBlocks:
-    return LiftedBlocks.of(preview.blocks) if preview.resume else NOTHING_LIFTED
 
 
 def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str, ...]:

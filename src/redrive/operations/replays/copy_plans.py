@@ -16,22 +16,21 @@ from redrive.domain.message import decode
 from redrive.domain.message_copy import COPY_VERSION, ConfiguredQueue, check_move
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import foreign_letters, message_copies, replay_plans, resends
-from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.ledger.tables import foreign_letters, message_copies
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.replays.blocks import NOTHING_LIFTED
 from redrive.operations.replays.copy_order import sort_originals
-from redrive.operations.replays.copy_release import find_skip_reason
 from redrive.operations.replays.evidence import FailureBaseline
 from redrive.operations.replays.preview import PlanPreview, PreviewBuilder, Selection, selection_digest
 from redrive.operations.replays.resend import Resend
 
-FindQueues = Callable[[], Mapping[str, ConfiguredQueue]]
+_Queues = Mapping[str, ConfiguredQueue]
+FindQueues = Callable[[], _Queues]
 """Returns the application's queues, by name."""
 _PAGE_SIZE: Final = 1000
 
@@ -63,7 +62,7 @@ def digest(copies: Iterable[Sequence[str | None]]) -> str:
     return selection_digest((f"{original}>{queue}", 0, False) for _, queue, original in copies)
 
 
-def resolve_target(queues: Mapping[str, ConfiguredQueue], name: str) -> ConfiguredQueue:
+def resolve_target(queues: _Queues, name: str) -> ConfiguredQueue:
     """Return the queue named by ``to``. Raises :class:`InvalidInput` unless it is configured and can be watched."""
     if name not in queues:
         raise InvalidInput(
@@ -81,20 +80,12 @@ def resolve_target(queues: Mapping[str, ConfiguredQueue], name: str) -> Configur
 
 
 def preview_move(
-    ledger: Ledger,
-    selection: Selection,
-    queues: Mapping[str, ConfiguredQueue],
-    actor: str,
-    besides: int = 0,
-    *,
-    unpaused: bool = False,
+    ledger: Ledger, selection: Selection, queues: _Queues, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> CopyPlanPreview:
     """Preview a replay to the queue ``selection.to``. The items of the plan numbered ``besides`` stay eligible."""
-    target = resolve_target(queues, selection.to or "")
-    require_message_permission(actor, target, None)
-    return ledger.read_sync(
-        lambda tx: _MoveBuilder(ledger, tx, selection, actor, besides, unpaused, target, queues).build_copies()
-    )
+    require_message_permission(actor, resolve_target(queues, selection.to or ""), None)
+    now = ledger.estimate()
+    return ledger.read_sync(lambda tx: _MoveBuilder(tx, now, selection, actor, besides, unpaused, queues).build())
 
 
 def selects_messages(tx: Tx, selection: Resend, actor: str) -> bool:
@@ -128,14 +119,15 @@ def preview_resend(ledger: Ledger, selection: Resend, actor: str, *, unpaused: b
     """Preview a resend of imported messages to the queues in which they failed."""
     # A resend is a request for a duplicate, so it needs no separate consent to one.
     dead_letters = Selection(deliveries=selection.deliveries, allow_in_doubt=True)
-    return ledger.read_sync(lambda tx: _ResendBuilder(ledger, tx, dead_letters, actor, 0, unpaused).build_copies())
+    now = ledger.estimate()
+    return ledger.read_sync(lambda tx: _ResendBuilder(tx, now, dead_letters, actor, 0, unpaused).build())
 
 
 class _CopyBuilder(PreviewBuilder):
     """Applies the rules of a replay to the selected dead letters, and collects a copy of each eligible one."""
 
-    def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
-        super().__init__(ledger, tx, selection, actor, besides, unpaused, NOTHING_LIFTED)
+    def __init__(self, tx: Tx, now: int, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
+        super().__init__(tx, now, selection, actor, besides, unpaused, NOTHING_LIFTED)
         self.copies: dict[int, CopyItem] = {}
         """The copy of each candidate message, by seq. Only those in ``dead_letters`` are eligible."""
 
@@ -155,9 +147,9 @@ class _CopyBuilder(PreviewBuilder):
             return facts._replace(obstacle=ExclusionReason.IN_FLOW)
         return facts
 
-    def build_copies(self) -> CopyPlanPreview:
+    def build(self) -> CopyPlanPreview:
         """Build the preview, with the oldest message first."""
-        preview = self.build()
+        preview = super().build()
         seqs = sort_originals(self.tx, [seq for _, seq, _ in sorted(preview.letters)])
         copies = tuple(self.copies[seq] for seq in seqs)
         values = {field.name: getattr(preview, field.name) for field in fields(PlanPreview)}
@@ -171,18 +163,10 @@ class _MoveBuilder(_CopyBuilder):
     """Previews a replay to another queue."""
 
     def __init__(
-        self,
-        ledger: Ledger,
-        tx: Tx,
-        selection: Selection,
-        actor: str,
-        besides: int,
-        unpaused: bool,
-        target: ConfiguredQueue,
-        configured: Mapping[str, ConfiguredQueue],
+        self, tx: Tx, now: int, selection: Selection, actor: str, besides: int, unpaused: bool, configured: _Queues
     ) -> None:
-        super().__init__(ledger, tx, selection, actor, besides, unpaused)
-        self.target, self.configured = target, configured
+        super().__init__(tx, now, selection, actor, besides, unpaused)
+        self.target, self.configured = configured[selection.to or ""], configured
         self.oversized: set[int] = set()
         """The messages of the current page that exceed the target's size limit, by seq."""
 
@@ -272,36 +256,3 @@ class _ResendBuilder(_CopyBuilder):
         self.dead_letters.append((0, seq, True))  # it has no open dead letter
         self.causes.setdefault(DeadLetterCause.IMPORTED.value)
         return None
-
-
-def finish_plan(tx: Tx, now: int, number: int, preview: CopyPlanPreview, target: ConfiguredQueue | None) -> None:
-    """Check that no other plan has taken the messages since the preview, and have workers watch ``target``."""
-    taken = not message_copies.claimed(tx, now, number).isdisjoint(copy.original for copy in preview.copies)
-    pages = batched([seq for _, seq, _ in preview.letters], _PAGE_SIZE)
-    if taken or any(replay_plans.other_replays(tx, now, number, page) for page in pages):
-        raise Conflict(
-            "some of the selected messages are now in another replay",
-            param="selection",
-            hint="preview the selection again; to find the other replay, run: redrive replay list",
-        )
-    if target is not None:
-        tx.run(sql("copy_target_add"), (target.name, target.queue, int(target.idempotent), now))
-
-
-def diff_plan(
-    ledger: Ledger, view: ReplayView, queues: Mapping[str, ConfiguredQueue], actor: str
-) -> tuple[Mapping[str, int], Mapping[str, int], int]:
-    """Compare a plan with the ledger's current state, like :func:`redrive.operations.replays.resend.diff_plan`."""
-
-    def query(tx: Tx) -> tuple[set[str], Counter[str]]:
-        states = {item.original or "": state for item, state in resends.planned_items(tx, view)}
-        pending = (original for original, state in states.items() if state == "to_go")
-        reasons = (find_skip_reason(view, message_copies.find_original(tx, original)) for original in pending)
-        return set(states), Counter(reason for reason in reasons if reason is not None)
-
-    planned, skipped = ledger.read_sync(query)
-    selection = Selection.of(view.selection, ())
-    if selection is None or selection.to not in queues:
-        return dict(skipped), {}, 0
-    current = preview_move(ledger, selection, queues, actor, view.number)
-    return dict(skipped), current.left_out, sum(copy.original not in planned for copy in current.copies)

@@ -12,7 +12,6 @@ from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR
-from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import reservations
@@ -47,7 +46,10 @@ class ReplayPlanner:
     def preview(self, selection: Selection | Resend, actor: str, *, unpaused: bool = False) -> PlanPreview:
         """Find the items that a plan would include and exclude."""
         kind = kind_of_selection(self._ledger, selection, actor)
-        return kind.preview(self._ledger, selection, self._queues, actor, unpaused=unpaused)
+        preview = kind.preview(self._ledger, selection, self._queues, actor, unpaused=unpaused)
+        if isinstance(selection, Selection) and not preview.left_out and not preview.selected:
+            self._ledger.read_sync(partial(lookup.check_names, actor=actor, filters=selection.filter))
+        return preview
 
     def create(
         self,
@@ -61,16 +63,13 @@ class ReplayPlanner:
         attended: bool,
     ) -> ReplayView:
         """Check and save a plan. See ``Plans.create`` for the arguments."""
-        check_reason(reason)
-        check_label(actor, "actor")
         if start:
             check_person()
         selection = self._ledger.read_sync(partial(_restrict_to_actor, selection=selection, actor=actor))
         preview = self._confirm(selection, seen, actor)
         check_plan(self._rules, selection, preview, pacing, actor)
         if start and not attended:
-            testable = can_be_tested(preview.died)
-            check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False), testable=testable)
+            check_unattended(preview)
         plan = self._save(selection, preview, pacing, reason, actor, start=start)
         if plan.started_at is not None:
             reservations.settle(self._ledger, plan.id)
@@ -107,24 +106,9 @@ class ReplayPlanner:
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
                 preview.selected, len(preview.tenants), role_of(actor)
             )
-            selection_json = json.dumps(stored_selection)
-            plan_columns = (
-                replay_id,
-                now,
-                now + self._rules.good_for,
-                str(actor),
-                reason,
-                selection_json,
-                pacing.attempts,
-            )
-            pacing_columns = (
-                pacing.canary,
-                pacing.halt_percent,
-                str(pacing.rate),
-                pacing.rate.interval_ns,
-                int(needs_approval),
-            )
-            number: int = tx.rows(sql("replay_insert"), (*plan_columns, *pacing_columns))[0][0]
+            origin = (replay_id, now, now + self._rules.good_for, str(actor), reason, json.dumps(stored_selection))
+            limits = (pacing.attempts, pacing.canary, pacing.halt_percent, str(pacing.rate), pacing.rate.interval_ns)
+            number: int = tx.rows(sql("replay_insert"), (*origin, *limits, int(needs_approval)))[0][0]
             return number
 
         number = self._ledger.transact_sync(begin, "operator")
@@ -194,6 +178,12 @@ def check_plan(
         )
 
 
+def check_unattended(preview: PlanPreview) -> None:
+    """Raise :class:`Conflict` if the previewed replay may start only after a person has confirmed it."""
+    testable = can_be_tested(preview.died)
+    check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False), testable=testable)
+
+
 def _check_resend(preview: PlanPreview, role: Role) -> None:
     if not preview.selected:
         noun = resend_wording(preview.as_dict()).noun
@@ -220,11 +210,9 @@ def _exclusions_text(preview: PlanPreview) -> str:
 
 
 def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
-    return (
-        resend.restrict_selection(selection, actor)
-        if isinstance(selection, Resend)
-        else restrict_selection(tx, selection, actor)
-    )
+    if isinstance(selection, Resend):
+        return resend.restrict_selection(selection, actor)
+    return restrict_selection(tx, selection, actor)
 
 
 def begin_release(tx: Tx, now: int, view: ReplayView, actor: str) -> None:

@@ -11,7 +11,6 @@ from redrive.domain.actor import Role, is_unrestricted_actor
 from redrive.domain.etags import ETag
 from redrive.domain.recovery_rules import ApprovalThreshold, RecoveryRules, is_same_person
 from redrive.domain.release import ReplayState
-from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import reservations
@@ -245,8 +244,6 @@ class Plans:
             Forbidden: The actor is the plan's author or lacks the approver role.
             Conflict: The digest does not match, or the plan is already approved or no longer in the ``planned`` state.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> ReplayView:
             view = self._lock_planned(tx, now, replay_id, actor)
@@ -286,8 +283,6 @@ class Plans:
         Raises:
             Conflict: The plan is no longer in the ``planned`` state.
         """
-        check_reason(reason)
-        check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> ReplayView:
             view = self._lock_planned(tx, now, replay_id, actor)

@@ -64,6 +64,7 @@ _MAX_COMMAND_IDS: Final = 20
 _MAX_ADMIN_GENERATIONS: Final = 100
 _MAX_RESUME_COMMANDS: Final = 5
 _PAGE_SIZE: Final = 1000
+_FILTER_FIELDS: Final = tuple(filter_field.name for filter_field in fields(DeadLetterFilter))
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: ExclusionReason.UNDER_WAY,
     Disposition.LEASED.label: ExclusionReason.UNDER_WAY,
@@ -132,9 +133,7 @@ class Selection:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
-        values: dict[str, Any] = {
-            filter_field.name: getattr(self.filter, filter_field.name) for filter_field in fields(DeadLetterFilter)
-        }
+        values: dict[str, Any] = {name: getattr(self.filter, name) for name in _FILTER_FIELDS}
         if self.deliveries:
             values = {"deliveries": len(self.deliveries)}
         # Plans and audit entries store allow_in_doubt under this key.
@@ -148,11 +147,7 @@ class Selection:
 
         ``named`` holds the remaining delivery IDs. Return None if the selection was by ID and none remain.
         """
-        filter_values = {
-            filter_field.name: stored[filter_field.name]
-            for filter_field in fields(DeadLetterFilter)
-            if filter_field.name in stored
-        }
+        filter_values = {name: stored[name] for name in _FILTER_FIELDS if name in stored}
         filter_values |= {"state": DeadLetterState.OPEN, "deliveries": None}
         filter_values |= {name: ExplicitEmpty(value) for name, value in filter_values.items() if value == ""}
         if "deliveries" in stored and not named:
@@ -305,7 +300,8 @@ def build_preview(
         InvalidInput: More than :data:`MAX_PLAN_SIZE` dead letters are eligible.
         Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
-    return ledger.read_sync(lambda tx: PreviewBuilder(ledger, tx, selection, actor, besides, unpaused, lifted).build())
+    now = ledger.estimate()
+    return ledger.read_sync(lambda tx: PreviewBuilder(tx, now, selection, actor, besides, unpaused, lifted).build())
 
 
 def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
@@ -347,40 +343,14 @@ def non_dead_deliveries(
             yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, ExclusionReason.CLOSED), view
 
 
-def check_names(tx: Tx, selection: Selection, actor: str) -> None:
-    """Raise :class:`NotFound` if a selection with no matches has an unknown destination, handler or tenant.
-
-    Restricted actors skip the check, which would reveal names outside their scope.
-    """
-    filters = selection.filter
-    if is_unrestricted_actor(actor) and (
-        error := scope_names.unknown_name_error(
-            tx, destination=filters.destination, handler=filters.handler, tenant=filters.tenant
-        )
-    ):
-        raise error
-
-
 class PreviewBuilder:
     """Builds a :class:`PlanPreview` in one pass over the selected dead letters."""
 
     def __init__(
-        self,
-        ledger: Ledger,
-        tx: Tx,
-        selection: Selection,
-        actor: str,
-        besides: int,
-        unpaused: bool,
-        lifted: LiftedBlocks,
+        self, tx: Tx, now: int, selection: Selection, actor: str, besides: int, unpaused: bool, lifted: LiftedBlocks
     ) -> None:
-        self.tx, self.selection, self.actor, self.ignored_replay = (
-            tx,
-            restrict_selection(tx, selection, actor),
-            actor,
-            besides,
-        )
-        self.now = ledger.estimate()
+        self.tx, self.now, self.actor, self.ignored_replay = tx, now, actor, besides
+        self.selection = restrict_selection(tx, selection, actor)
         self.enabled_ids = lifted.enabled
         """The destinations that count as enabled, because the recovery enables them first."""
         self.disabled_ids: set[str] = set()
@@ -388,8 +358,8 @@ class PreviewBuilder:
         active = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
         remaining_pauses = tuple(pause for pause in active.pauses if pauses.limit_scope_of(pause) not in lifted.resumed)
         self.active_pauses = replace(active, pauses=remaining_pauses)
-        self.workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
-        self.served_routes = {route for worker in self.workers for route in worker.routes}
+        workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
+        self.served_routes = {route for worker in workers for route in worker.routes}
         self.queues = foreign_letters.queues(tx)
         self.being_copied = message_copies.claimed(tx, self.now, besides) if self.queues else set()
         """IDs of the imported messages that another plan resends, or replays to another queue."""
@@ -525,6 +495,7 @@ class PreviewBuilder:
                 if destinations.count_recognized_duplicates(self.tx, destination, since)
             }
         failures = tuple(self._failures_by_destination())
+        eligible_destinations = [destination for (destination, _), counts in groups if counts["again"]]
         return PlanPreview(
             groups=tuple(
                 PreviewGroup(
@@ -546,15 +517,7 @@ class PreviewBuilder:
             digest=selection_digest(self.named),
             evidence=tuple(collect_evidence(self.tx, self.now, failures)),
             causes=tuple(self.causes),
-            destinations=tuple(
-                sorted(
-                    {
-                        self._display_name(destination)
-                        for (destination, _), counts in self.counts.items()
-                        if counts["again"]
-                    }
-                )
-            ),
+            destinations=tuple(sorted(set(map(self._display_name, eligible_destinations)))),
             event_types=tuple(self.event_types)[:MAX_LISTED],
             returning=self.returning,
             applied=tuple(self.applied),

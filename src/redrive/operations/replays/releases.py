@@ -17,7 +17,6 @@ from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, is_unrestricted_actor, tenants_of
 from redrive.domain.limits import Rate
 from redrive.domain.release import ReplayState
-from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
@@ -86,7 +85,7 @@ class Releases:
         self._check_fixed(replay_id, actor, attended)
 
         def write(tx: Tx, now: int) -> ReplayView:
-            view = self._lock_replay(tx, replay_id, actor)
+            view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
             if view.standing(now) is not ReplayState.PLANNED:
                 raise Conflict(
                     f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive show {view.id}"
@@ -119,7 +118,6 @@ class Releases:
         Raises:
             Conflict: The replay is not running.
         """
-        check_reason(reason)
         self._withdraw_locked({replay_id: self._stop(replay_id, reason, actor)})
         return self._ledger.read_sync(lambda tx: replay_plans.get_replay(tx, replay_id))
 
@@ -141,7 +139,6 @@ class Releases:
             Forbidden: A replay that the actor may not halt is still sending the actor's deliveries. The others are
                 halted before this is raised.
         """
-        check_reason(reason)
         halted: dict[str, set[int]] = {}
         busy_error: LedgerBusy | None = None
         running = self._ledger.peek_sync(lambda tx: _find_running(tx, actor))
@@ -179,7 +176,7 @@ class Releases:
         """Halt one replay and return the seqs of its deliveries that other transactions have locked."""
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._lock_replay(tx, replay_id, actor)
+            view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
             if view.state is not ReplayState.RELEASING:
                 raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
@@ -230,11 +227,10 @@ class Releases:
             Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
-        check_reason(reason)
         self._check_fixed(replay_id, actor, attended)
 
         def write(tx: Tx, now: int) -> ReplayView:
-            view = self._lock_replay(tx, replay_id, actor)
+            view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
             if view.standing(now) is not ReplayState.HALTED:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
@@ -267,10 +263,9 @@ class Releases:
         Raises:
             Conflict: The rate exceeds the planned rate, or the replay has ended.
         """
-        check_reason(reason)
 
         def write(tx: Tx, now: int) -> ReplayView:
-            view = self._lock_replay(tx, replay_id, actor)
+            view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
             if view.standing(now).is_final:
                 raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
             self._apply_rate(tx, view, rate)
@@ -292,10 +287,9 @@ class Releases:
         Raises:
             Conflict: The replay has already ended.
         """
-        check_reason(reason)
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._lock_replay(tx, replay_id, actor)
+            view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
             if view.standing(now).is_final:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
             set_state(tx, now, view, ReplayState.ENDED, actor, reason, "redrive.end")
@@ -375,10 +369,6 @@ class Releases:
 
         if not attended:
             self._ledger.read_sync(query)
-
-    def _lock_replay(self, tx: Tx, replay_id: str, actor: str) -> ReplayView:
-        check_label(actor, "actor")
-        return lookup.resolve_replay(tx, actor, replay_id, lock=True)
 
     def _apply_rate(self, tx: Tx, view: ReplayView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:

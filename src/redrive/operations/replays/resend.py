@@ -203,10 +203,8 @@ def build_preview(
     tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> ResendPlanPreview:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
-    targets, active_pauses = (
-        _Targets(tx, selection.as_dict()),
-        pauses.ActivePauses() if unpaused else pauses.load_active(tx, now),
-    )
+    targets = _Targets(tx, selection.as_dict())
+    active_pauses = pauses.ActivePauses() if unpaused else pauses.load_active(tx, now)
     already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (besides, now))))
 
     @cache

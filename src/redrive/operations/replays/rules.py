@@ -9,7 +9,6 @@ from typing import Final
 
 from redrive.domain.etags import ETag, check_etag
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.values import check_label, check_reason
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
@@ -47,8 +46,6 @@ def approve_over(
     Raises:
         Conflict: The current threshold differs from ``seen``.
     """
-    check_reason(reason)
-    check_label(actor, "actor")
     if most is not None:
         require_type(most, int, "most")
     tx.rows(sql("audit_lock"))  # before reading, so that a concurrent change is detected

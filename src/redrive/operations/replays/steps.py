@@ -47,12 +47,11 @@ class StepResult(NamedTuple):
     """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
 
 
-def advance_replay(tx: Tx, now: int, replay_id: str, scanner: Scanner, ledger: Ledger | None = None) -> StepResult:
+def advance_replay(tx: Tx, now: int, replay_id: str, scanner: Scanner, ledger: Ledger) -> StepResult:
     """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary.
 
     ``reached`` is the last dead letter processed, and ``bucket_full_ns`` is the state of the rate limit's token bucket.
-    ``watched_imports`` counts imported messages that were published again and may still fail. ``ledger`` is
-    required for a plan that publishes copies of imported messages.
+    ``watched_imports`` counts imported messages that were published again and may still fail.
     """
     view = replay_plans.lock_replay(tx, replay_id)
     prefer_index_scans(tx)  # the planner's statistics usually predate the plan's items and reservations
@@ -101,7 +100,7 @@ def _release_more(
     reached: int,
     watched_imports: int,
     scanner: Scanner,
-    ledger: Ledger | None,
+    ledger: Ledger,
 ) -> _ReleaseProgress:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow.
 
@@ -146,7 +145,8 @@ def _complete_or_halt(
         if not progress.in_flight:
             tx.run(sql("replay_end"), (view.number, ReplayState.DONE, now))
             reservations.advance(tx, now, replace(view, state=ReplayState.DONE))
-            after = audit_facts(digest=view.digest, **_counts(progress))
+            counts = {name: count for name, count in progress._asdict().items() if name != "released"}
+            after = audit_facts(digest=view.digest, **counts)
             append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
     elif view.state is ReplayState.RELEASING and exceeds_halt_threshold(
         since_resume, view.canary, view.halt_percent, watched_imports
@@ -190,8 +190,3 @@ def set_state(
     before = audit_facts(digest=view.digest, state=view.state, rate=view.pace)
     after = audit_facts(digest=view.digest, state=state, rate=rate or view.pace)
     append_audit(tx, now, actor, action, view.id, reason, before, after)
-
-
-def _counts(progress: ReplayProgress) -> dict[str, int]:
-    """Return a replay's counts for the audit log, without the number queued (``released``)."""
-    return {name: value for name, value in progress._asdict().items() if name != "released"}

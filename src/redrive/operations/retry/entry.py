@@ -8,7 +8,6 @@ from redrive.domain.actor import Role
 from redrive.domain.filters import SELECTORS, UnfinishedOptions
 from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED
-from redrive.domain.values import check_reason
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.bulk.report import BulkReport, SeenRetry
 lazy from redrive.operations.retry.early_retry import retry_selection
@@ -56,7 +55,6 @@ class RetryMixin(OperationHost):
             Forbidden: The rate exceeds the replay rate limit of the actor's role.
             NotFound: An ID, or a name in the filters, is unknown. Nothing is changed.
         """
-        check_reason(reason)
         selected_at = None if seen is None else seen.selected_at
         return retry_selection(self._apis, deliveries, options, actor, reason, selected_at)
 

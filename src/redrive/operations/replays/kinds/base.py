@@ -6,7 +6,7 @@ from typing import Any
 
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import ConfiguredQueue
-from redrive.errors import InvalidInput
+from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables.replay_plans import ReplayView
@@ -58,9 +58,7 @@ class PlanKind[SelectionT: Selection | Resend, PreviewT: PlanPreview](ABC):
         """Return whether a plan's stored items still match its digest."""
 
     @abstractmethod
-    def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
-    ) -> int:
+    def release(self, tx: Tx, now: int, ledger: Ledger, view: ReplayView, rows: Sequence[ReleaseCandidate]) -> int:
         """Queue a delivery for each item that is still eligible, skip the others, and return the number queued."""
 
     def settle(self, tx: Tx, now: int, view: ReplayView, positions: Iterable[int]) -> None:  # noqa: B027 - optional
@@ -80,3 +78,9 @@ def item_result(delivery: bytes | None, state: str, reason: str | None, at: int 
 def invalid_cursor() -> InvalidInput:
     """Build the error for a cursor that does not belong to a plan's items."""
     return InvalidInput("invalid cursor for this replay", param="after", hint="pass the previous page's next value")
+
+
+def already_planned(noun: str) -> Conflict:
+    """Build the error for items that another replay has planned since the preview."""
+    hint = "preview the selection again; to find the other replay, run: redrive replay list"
+    return Conflict(f"some of the selected {noun} are now in another replay", param="selection", hint=hint)

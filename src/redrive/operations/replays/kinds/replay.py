@@ -8,7 +8,7 @@ from typing import Final
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
-from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import requeue
 from redrive.ledger.lifecycle.eligibility import find_skip_reason, find_withdrawn, skip_reasons
@@ -24,11 +24,12 @@ from redrive.operations.replays.kinds.base import (
     DiffCounts,
     ItemPage,
     PlanKind,
+    already_planned,
     format_id,
     invalid_cursor,
     item_result,
 )
-from redrive.operations.replays.preview import PlanPreview, Selection, build_preview, check_names, selection_digest
+from redrive.operations.replays.preview import PlanPreview, Selection, build_preview, selection_digest
 from redrive.operations.replays.resend import Resend, ResendPlanPreview
 
 _PAGE_SIZE: Final = 2000
@@ -40,10 +41,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
     def preview(
         self, ledger: Ledger, selection: Selection, queues: FindQueues, actor: str, *, unpaused: bool
     ) -> PlanPreview:
-        preview = build_preview(ledger, selection, actor, unpaused=unpaused)
-        if not preview.left_out and not preview.selected:
-            ledger.read_sync(lambda tx: check_names(tx, selection, actor))
-        return preview
+        return build_preview(ledger, selection, actor, unpaused=unpaused)
 
     def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
         has_copies = isinstance(preview, ResendPlanPreview | CopyPlanPreview)
@@ -52,11 +50,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
     def store(self, tx: Tx, now: int, *, number: int, preview: PlanPreview, chunk: slice) -> None:
         letters = preview.letters[chunk]
         if replay_plans.other_replays(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
-            raise Conflict(
-                "some of the selected deliveries are now in another replay",
-                param="selection",
-                hint="preview the selection again; to find the other replay, run: redrive replay list",
-            )
+            raise already_planned("deliveries")
         items = json.dumps([(dead_letter, seq, int(in_doubt)) for dead_letter, seq, in_doubt in letters])
         tx.run(sql("replay_items_insert"), (number, items))
 
@@ -84,13 +78,8 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         return items, f"{anchor_id}.{offset + limit}"
 
     def diff(self, ledger: Ledger, view: ReplayView, queues: FindQueues, actor: str) -> DiffCounts:
-        planned_letters: set[tuple[int, int]] = set()
-        ineligible_counts: Counter[str] = Counter()
-        delivery_ids: list[str] = []
-
-        def read_plan(tx: Tx) -> None:
-            for collection in (planned_letters, ineligible_counts, delivery_ids):
-                collection.clear()
+        def read_plan(tx: Tx) -> tuple[set[tuple[int, int]], Counter[str], list[str]]:
+            planned_letters, ineligible_counts, delivery_ids = set[tuple[int, int]](), Counter[str](), list[str]()
             for items in replay_plans.planned_items(tx, view.number, _PAGE_SIZE):
                 planned_letters.update((item.letter, item.seq) for item in items)
                 pending = [(item.letter, item.seq) for item in items if item.state == "to_go"]
@@ -105,8 +94,9 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                 if "deliveries" in view.selection:
                     eligible = [state for state in states if state is not None and find_skip_reason(state) is None]
                     delivery_ids.extend(to_text("dlv", bytes(state.delivery_id)) for state in eligible)
+            return planned_letters, ineligible_counts, delivery_ids
 
-        ledger.read_sync(read_plan)
+        planned_letters, ineligible_counts, delivery_ids = ledger.read_sync(read_plan)
         selection = Selection.of(view.selection, delivery_ids)
         if selection is None:
             return dict(ineligible_counts), {}, 0
@@ -128,9 +118,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                 digest_entries.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
         return selection_digest(digest_entries[::-1]) == view.digest
 
-    def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
-    ) -> int:
+    def release(self, tx: Tx, now: int, ledger: Ledger, view: ReplayView, rows: Sequence[ReleaseCandidate]) -> int:
         """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
         planned = {(row.number, row.seq) for row in rows}
         messages = [row for row in rows if row.handler.startswith(QUEUE_PREFIX)]

@@ -68,7 +68,5 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
     def matches_digest(self, tx: Tx, view: ReplayView) -> bool:
         return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
 
-    def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
-    ) -> int:
+    def release(self, tx: Tx, now: int, ledger: Ledger, view: ReplayView, rows: Sequence[ReleaseCandidate]) -> int:
         return resend.release(tx, now, view, rows)
