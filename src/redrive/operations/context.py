@@ -12,7 +12,6 @@ if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.health.failures.service import Failures
     from redrive.jobs.batches import Batches
     from redrive.ledger.base import Ledger
-    from redrive.operations.dead_letters.service import DeadLetters
     from redrive.operations.deliveries.service import Operations
     from redrive.operations.limits.service import Limits
     from redrive.operations.replays.plans import Plans
@@ -26,7 +25,6 @@ class ManagementApis(Protocol):
     """The management APIs of an application. A client's have the same signatures."""
 
     batches: Batches
-    dead_letters: DeadLetters
     destinations: Destinations
     failures: Failures
     history: History

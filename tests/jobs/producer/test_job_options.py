@@ -156,7 +156,7 @@ def test_options_survive_retries_replays_and_corrections(app: Redrive, harness: 
     harness.pass_time(SECOND)
     plan = app.plans.create(Selection(DeadLetterFilter()), reason="fixed", actor="ann")
     app.releases.start(plan.id, actor="ann")
-    app.releases._advance()
+    app.releases._step(plan.id)
     run(app)
     replayed = len(seen) - 2
     app.correct(job.delivery_id, {}, reason="fixed", allow_in_doubt=True)

@@ -54,6 +54,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.pause.pausing import Pausing
+from redrive.operations.replays.driver import ReplayDriver
 from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.plans import Plans, ReplayItem
 from redrive.operations.replays.preview import Selection
@@ -740,6 +741,15 @@ def test_replay_filter_with_a_misspelled_name_is_rejected_with_a_suggestion(harn
     assert plans.preview(Selection(DeadLetterFilter(tenant="zoe", handler="jobs")), actor=zac).selected == 0
 
 
+def drive_replays(harness: LedgerHarness, stop: threading.Event) -> None:
+    """Step the replays when the driver asks for it, as a worker does, until none is left or ``stop`` is set."""
+    driver, elapsed_s = ReplayDriver(harness.ledger), 0.0
+    pause_s: float | None = 0.0
+    while pause_s is not None and not stop.wait(pause_s):
+        elapsed_s += pause_s
+        pause_s = driver.step_all(elapsed_s).pause_s
+
+
 def test_background_replay_loop_runs_a_started_replay_to_completion(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(5)))
     first = Plans(harness.ledger).create(Selection(), reason="mended", pacing=FAST)
@@ -755,7 +765,7 @@ def test_background_replay_loop_runs_a_started_replay_to_completion(harness: Led
                 harness.end(lease, OK)
             return self.is_set()
 
-    releases._run(Clock())
+    drive_replays(harness, Clock())
     assert Plans(harness.ledger).show(first.id).progress == (5, 5, 0, 5, 0)
 
 
@@ -779,7 +789,7 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
                 self.set()
             return self.is_set()
 
-    releases._run(Clock())
+    drive_replays(harness, Clock())
     ((opened_at,),) = harness.ask("SELECT max(opened_at) FROM @generation")
     assert 0 < opened_at - started[0] <= SECOND
 

@@ -31,6 +31,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import format_iso
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import resend
+from redrive.operations.replays.driver import ReplayDriver
 from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks import removal
@@ -419,7 +420,9 @@ def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_
         scenario.work()
     assert states(scenario, tenant="zoe") == ["delivered"]
     assert [obstacle.code for obstacle in releases.obstacles(plan)] == ["disabled"]
-    assert [releases._advance(), releases._advance()] == [True, False]
+    driver = ReplayDriver(scenario.app.ledger)
+    rounds = [driver.step_all(0.0, force=True) for _ in range(2)]
+    assert [result.has_progressed or result.has_more for result in rounds] == [True, False]
 
 
 @sqlite_only

@@ -75,18 +75,13 @@ class EnvironmentChanger:
         baseline = guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
         if self._is_copy is not False and not force:
             raise guards.possible_copy_error(self._where, self.previous_environment)
-        if self.reason is None:
-            return self._report(migrations)
 
         def write(tx: Tx, now: int) -> None:
             self._set_environment(tx, baseline)
             tx.run(sql("report_queues_rename"), self._names)
             append_audit(tx, now, self.actor, "ledger.renamed", "ledger", self.reason, *self._names)
 
-        with closing(self._migrate_and_open(migrations)) as ledger:
-            report = self._report(0)
-            ledger.transact_sync(write, "maintenance")
-        return replace(report, state="done", migrations=migrations)
+        return self._apply(migrations, write)
 
     def declare_original(self) -> EnvironmentChange:
         """Record the ledger's present location, and keep its work and its ID."""
@@ -94,17 +89,12 @@ class EnvironmentChanger:
         if self._is_copy is False:
             return replace(self._report(migrations), state="unchanged", migrations=0)
         guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
-        if self.reason is None:
-            return self._report(migrations)
 
         def write(tx: Tx, now: int) -> None:
             record_location(tx)
             append_audit(tx, now, self.actor, "ledger.declared_original", "ledger", self.reason)
 
-        with closing(self._migrate_and_open(migrations)) as ledger:
-            report = self._report(0)
-            ledger.transact_sync(write, "maintenance")
-        return replace(report, state="done", migrations=migrations)
+        return self._apply(migrations, write)
 
     @cached_property
     def _is_copy(self) -> bool | None:
@@ -142,6 +132,15 @@ class EnvironmentChanger:
                 hint="nothing was changed; check the ledger URL. A physical clone needs an environment name of its "
                 "own, so set that name first",
             )
+
+    def _apply(self, migrations: int, write: Callable[[Tx, int], None]) -> EnvironmentChange:
+        """Make a change that takes one transaction, unless this is a preview."""
+        if self.reason is None:
+            return self._report(migrations)
+        with closing(self._migrate_and_open(migrations)) as ledger:
+            report = self._report(0)
+            ledger.transact_sync(write, "maintenance")
+        return replace(report, state="done", migrations=migrations)
 
     def _report(self, migrations: int, databases: Sequence[sweeps.InheritedSweeps] | None = None) -> EnvironmentChange:
         counts: dict[str, int] = {}

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from functools import partial
+from itertools import batched
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
@@ -139,9 +140,8 @@ def batches(
     With ``with_dead``, a filter that matches waiting deliveries also matches dead ones.
     """
     if not isinstance(deliveries, DeliveryFilter):
-        yield from _split(
-            sorted(ledger.read_sync(partial(lookup.resolve_deliveries, actor=actor, delivery_ids=deliveries)))
-        )
+        listed = ledger.read_sync(partial(lookup.resolve_deliveries, actor=actor, delivery_ids=deliveries))
+        yield from batched(sorted(listed), BATCH_SIZE)
         return
     until = deliveries.accepted_until
     filters = replace(
@@ -158,7 +158,7 @@ def batches(
 
     while True:
         seqs = ledger.read_sync(search)
-        yield from _split(seqs)
+        yield from batched(seqs, BATCH_SIZE)
         if len(seqs) < _SEARCH_SIZE:
             return
         after = seqs[-1]
@@ -171,7 +171,3 @@ def _oldest_dead(tx: Tx, filters: DeliveryFilter, after: int) -> list[int]:
     planned_in = replays[0] if replays and not replays[0].copies_messages else None
     dead = replace(filters, dispositions=[Disposition.DEAD], redrive=None)
     return oldest_seqs(tx, dead, after, _SEARCH_SIZE, planned_in=planned_in)
-
-
-def _split(seqs: Sequence[int]) -> Iterator[Sequence[int]]:
-    return (seqs[first : first + BATCH_SIZE] for first in range(0, len(seqs), BATCH_SIZE))

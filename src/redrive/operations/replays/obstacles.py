@@ -38,7 +38,7 @@ class Obstacle(Record):
     """The blocker's ID, which stays the same while the text changes."""
 
 
-def describe(tx: Tx, now: int, view: ReplayView, *, is_confined: bool = True) -> list[Obstacle]:
+def describe(tx: Tx, now: int, view: ReplayView, *, is_confined: bool) -> list[Obstacle]:
     """Return everything that keeps a running replay from proceeding at its rate.
 
     With ``is_confined``, reveal nothing about the work of tenants outside the replay.

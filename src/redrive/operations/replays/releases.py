@@ -381,24 +381,6 @@ class Releases:
 
     # Background processing
 
-    def _run(self, stop: threading.Event) -> None:
-        """Advance all active replays until none is left or ``stop`` is set."""
-        pause_s: float | None = 0.0
-        elapsed_s = 0.0
-        while pause_s is not None and not stop.wait(pause_s):
-            elapsed_s += pause_s
-            pause_s = self._driver.step_all(elapsed_s, force=not elapsed_s).pause_s
-
-    def _advance(self) -> bool:
-        """Advance every active replay once, and return whether a worker that exits when idle should keep running.
-
-        It should if a replay made progress or has more to send. Without progress, first sleep until a step is due.
-        """
-        has_progressed, has_more, pause_s = self._driver.step_all(0.0, force=True)
-        if has_more and not has_progressed:
-            time.sleep(pause_s or 0.0)
-        return has_progressed or has_more
-
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def watch(
         self,

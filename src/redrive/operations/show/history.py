@@ -203,12 +203,9 @@ def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[Ti
     for dead_letter in page.items:
         if not can_access(actor, dead_letter.tenant, dead_letter.event_type):
             continue
-        last_failure = (
-            dead_letter.category
-            if dead_letter.last_status is None
-            else f"{dead_letter.category} {dead_letter.last_status}"
-        )
-        text = f"{dead_letter.delivery} is a dead letter: {dead_letter.cause}, last {last_failure}"
+        text = f"{dead_letter.delivery} is a dead letter: {dead_letter.cause}, last {dead_letter.category}"
+        if dead_letter.last_status is not None:
+            text += f" {dead_letter.last_status}"
         yield TimelineEntry(
             dead_letter.died_at, "dead_letter", text, {"delivery": dead_letter.delivery, "state": dead_letter.state}
         )
