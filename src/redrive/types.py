@@ -168,8 +168,8 @@ lazy from redrive.sweeps.reports.report import ReceiptVerification, SweepView, T
 lazy from redrive.sweeps.restores.restore import RestoreConflict, RestoreReport
 lazy from redrive.sweeps.restores.restore_options import RestoreChoices
 lazy from redrive.sweeps.runs.counting import TenantBacklog
-lazy from redrive.sweeps.selection.impact import Impact, TableImpact
-lazy from redrive.sweeps.selection.survey import HoldCount
+lazy from redrive.sweeps.selection.impact import Impact
+lazy from redrive.sweeps.selection.survey import HoldCount, TableImpact
 lazy from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.setup.rehearsal import PolicyRehearsal
 lazy from redrive.testing.inbox import SandboxRequest

@@ -11,7 +11,7 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, SweepProblem, read_outcomes, update_outcome
 from redrive.sweeps.catalog.unlinked_reads import UnprotectedArchive, require_references
-from redrive.sweeps.database.tables import PARTITION, SWEEP
+from redrive.sweeps.database.tables import SWEEP
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import NO_TENANT_HINT
 from redrive.sweeps.reports.listing import build_status
@@ -21,6 +21,7 @@ from redrive.sweeps.reports.report import (
     describe_failed_partition,
     describe_failing_partition,
     latest_complete,
+    unfinished_partitions,
 )
 from redrive.sweeps.reports.stalls import find_stalled_sweep
 from redrive.sweeps.runs.hung_partitions import record_stall
@@ -88,7 +89,7 @@ class OutcomeTracker:
             stalled = None if is_complete else find_stalled_sweep(db, self._ledger(), policy, first_due_at)
             is_failing = sweep is not None and self._is_failing(db, sweep)
             troubled = sweep.id if sweep is not None and is_failing else stalled
-            delivery = None if troubled is None else _first_unfinished_delivery(db, troubled)
+            delivery = None if troubled is None else db.scalar(unfinished_partitions(troubled).limit(1))
         if stalled is not None:
             record_stall(self._ledger(), policy.name)
         refusal = self._find_refusal(policy) if sweep is not None and sweep.open and sweep.problem else None
@@ -165,13 +166,6 @@ class OutcomeTracker:
             return outcome.with_problems([*outcome.problems, problem])
 
         update_outcome(self._ledger(), policy.name, change)
-
-
-def _first_unfinished_delivery(db: sa.Connection, sweep: str) -> str | None:
-    columns = PARTITION.c
-    unfinished = sa.select(columns.delivery).where(columns.sweep == sweep, columns.result.is_(None))
-    delivery: str | None = db.scalar(unfinished.order_by(columns.problem.is_(None), columns.number).limit(1))
-    return delivery
 
 
 def _list_causes(sweep: SweepView, *, is_failing: bool) -> Iterator[tuple[str, str]]:

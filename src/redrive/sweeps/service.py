@@ -35,6 +35,7 @@ from redrive.sweeps.archives.known_policies import KnownPolicies, unknown_policy
 from redrive.sweeps.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport, ArchiveSelection
 from redrive.sweeps.archives.stranded_archives import find_stranded_archives
 from redrive.sweeps.archives.tenant_moves import TenantMove, TenantMoveReport
+from redrive.sweeps.catalog.policy_records import blank_policy
 from redrive.sweeps.checks.check import PolicyFinding, by_severity
 from redrive.sweeps.checks.explain import explain
 from redrive.sweeps.checks.suggest import suggest
@@ -141,9 +142,7 @@ class Sweeps:
     @translate_errors()
     def suggest(self, table: str, *, database: str | None = None, actor: str = "library") -> str:
         """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
-        with self._targets.for_policy(
-            RetentionPolicy(table, table, None, "", 0, None, database=database)
-        ).read_transaction() as db:
+        with self._targets.for_policy(blank_policy(table, database=database)).read_transaction() as db:
             return suggest(db, table, database, tuple(self._policies.values()))
 
     @operation(Role.ADMIN, "install cleanup policies")
@@ -286,12 +285,9 @@ class Sweeps:
     @translate_errors()
     def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
-        cleanup_policy = self._cleanup_policy(policy)
-        self._targets.for_policy(cleanup_policy).checked_rows(cleanup_policy)
-        return self._measure_impact(cleanup_policy, self._resolve_due_at(at))
-
-    def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
-        return count_by_table(self._targets.for_policy(policy), policy, due_at)
+        cleanup_policy, target = self._policy_and_target(policy)
+        target.checked_rows(cleanup_policy)
+        return count_by_table(target, cleanup_policy, self._resolve_due_at(at))
 
     @operation(
         Role.VIEWER,
@@ -309,8 +305,7 @@ class Sweeps:
             after: The tenant after which to start.
             actor: The caller's name.
         """
-        cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.for_policy(cleanup_policy)
+        cleanup_policy, target = self._policy_and_target(policy)
         with translate_errors():
             rows, cutoff_at = target.checked_rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         yield from count_by_tenant(target, rows, cutoff_at, after)
@@ -319,8 +314,7 @@ class Sweeps:
     @translate_errors()
     def explain(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Sequence[str]:
         """Return the query plan of a batch for the first tenant that has expired rows."""
-        cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.for_policy(cleanup_policy)
+        cleanup_policy, target = self._policy_and_target(policy)
         rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         first_tenant = next((due.tenant for due in self.plan(policy, at)), "")
         with target.read_transaction() as db:
@@ -330,8 +324,7 @@ class Sweeps:
     @translate_errors()
     def forecast(self, policy: str, *, actor: str = "library") -> Forecast:
         """Estimate the duration of the policy's next sweep."""
-        cleanup_policy = self._cleanup_policy(policy)
-        target = self._targets.for_policy(cleanup_policy)
+        cleanup_policy, target = self._policy_and_target(policy)
         return forecast(target, cleanup_policy, self._ledger(), self._period(policy))
 
     # Running.
@@ -374,7 +367,7 @@ class Sweeps:
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
         require_original(self._ledger())
-        policy, target = self._policy_and_target(sweep)
+        policy, target = self._policy_and_target(sweep.partition(":")[0])
         self._readiness.require(policy)
         with target.read_transaction() as db:
             row = confirmation.load_unconfirmed_sweep(db, policy, sweep)
@@ -383,7 +376,7 @@ class Sweeps:
             raise Conflict(f"the policy or its holds have changed since {sweep} was counted", param="sweep", hint=hint)
         due_at = row.due_at
         tenants = None if awaits_confirmation(row) else SweepOmissions.from_subject(row.subject).tenants
-        counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}
+        counts = {impact.table: impact.affected for impact in count_by_table(target, policy, due_at).tables}
         # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
         self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
         self._ledger().transact_sync(lambda tx, now: reinstate_version(tx, now, policy, actor, reason, tenants))
@@ -410,7 +403,7 @@ class Sweeps:
         cancelled before it started is counted again, and may need confirmation.
         """
         require_original(self._ledger())
-        policy, target = self._policy_and_target(sweep)
+        policy, target = self._policy_and_target(sweep.partition(":")[0])
         with target.read_transaction() as db:
             row = load_sweep(db, sweep)
         if awaits_confirmation(row):
@@ -695,7 +688,7 @@ class Sweeps:
         if policy is not None and policy not in removed_policies:
             self.policy(policy)
         sweeps = [] if policy else ledger_retention.list_runs(self._ledger(), limit, cursor)
-        for target, policies in self._policies_by_target():
+        for target, policies in self._targets.group(self._policies.values()).items():
             names = [candidate.name for candidate in policies if policy in (None, candidate.name)]
             with target.read_transaction() as db:
                 sweeps += listing.read_page(db, names, limit, cursor, self._delivery_state)
@@ -755,9 +748,8 @@ class Sweeps:
         """List a sweep's results by tenant, optionally starting ``after`` one. Ledger purges are grouped by state."""
         if ledger_retention.is_retention_run(sweep):
             state_counts = list(ledger_retention.counts_by_state(self._ledger(), sweep))
-            yield from state_counts[
-                next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0) :
-            ]
+            start = next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0)
+            yield from state_counts[start:]
             return
         policy, target = self._find_policy(sweep.partition(":")[0]), self._target_of(sweep)
         with translate_errors(), target.read_transaction(snapshot=True) as db:
@@ -820,12 +812,6 @@ class Sweeps:
             self._cleanup_policy(OWN_RETENTION)  # raises an error
         return self._known.database_of(sweep)
 
-    def _policy_and_target(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
-        policy = self._cleanup_policy(sweep.partition(":")[0])
+    def _policy_and_target(self, name: str) -> tuple[RetentionPolicy, SweptDatabase]:
+        policy = self._cleanup_policy(name)
         return policy, self._targets.for_policy(policy)
-
-    def _policies_by_target(self) -> Iterator[tuple[SweptDatabase, list[RetentionPolicy]]]:
-        policies_by_target: dict[SweptDatabase, list[RetentionPolicy]] = {}
-        for policy in self._policies.values():
-            policies_by_target.setdefault(self._targets.for_policy(policy), []).append(policy)
-        yield from policies_by_target.items()

@@ -41,7 +41,7 @@ def test_interrupted_migration_resumes_and_keeps_every_value(swept: Swept) -> No
         app.init()
         assert app.sweeps.show(FIRST).archive.records == 3
         for step in (
-            lambda: target.alter_schema(lambda db: plan_install(db, [app.sweeps.policy("notes")]).apply(db)),
+            lambda: target.write_with_retries(lambda db: plan_install(db, [app.sweeps.policy("notes")]).apply(db)),
             lambda: migrate_next(target),
             app.sweeps.install,
         ):

@@ -199,7 +199,7 @@ def test_write_that_waits_for_a_hung_batchs_lock_does_not_stop_other_batches(
         hung.execute(sa.text(f"SELECT pg_advisory_xact_lock_shared(1919247457, {began_s}) FROM account FOR SHARE"))
         pool.submit(swept.do, WRITES["update"])
         until(lambda: sessions(swept, "wait_event_type = 'Lock'"))
-        pool.submit(target.alter_schema, lambda db: None).result(DEADLINE_S)
+        pool.submit(target.write_with_retries, lambda db: None).result(DEADLINE_S)
 
 
 @pytest.mark.parametrize("revoked", ["SELECT ON pg_locks", "USAGE ON LANGUAGE plpgsql"])

@@ -7,7 +7,8 @@ from redrive.ledger.times import format_span
 lazy from redrive.sweeps.catalog.periods import describe_invalid_periods, name_tenants
 lazy from redrive.sweeps.checks.check import PolicyFinding
 lazy from redrive.sweeps.policies.scope import NO_TENANT_HINT
-lazy from redrive.sweeps.selection.impact import Impact, format_percent
+lazy from redrive.sweeps.selection.impact import Impact
+lazy from redrive.sweeps.selection.survey import format_percent
 lazy from redrive.sweeps.setup.rehearsal import PolicyRehearsal
 
 

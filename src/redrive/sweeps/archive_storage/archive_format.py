@@ -86,7 +86,6 @@ class Layout:
 class Part:
     """The rows of one table that one statement deleted or reset."""
 
-    position: int
     layout: Layout
     rows: list[Row]
     source: int | None = None

@@ -18,8 +18,8 @@ from redrive.sweeps.archive_storage.archive_store import (
     cells_as_json,
     paginate_rows,
     read_entries,
+    read_part,
     read_parts,
-    read_rows,
     unreadable_error,
     update_rows,
 )
@@ -53,13 +53,6 @@ class ArchiveIndex:
 
     def __init__(self, tables: Mapping[str, ArchivedTable] | None = None) -> None:
         self._tables: dict[str, ArchivedTable | None] = dict(tables or {})
-
-    def find(
-        self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Row]
-    ) -> list[ArchivedBatch | None]:
-        """Return for each reference the latest batch that has a deleted row with those values, or None."""
-        batches = {location.key: location.batch for location in self.locate(db, table, columns, references)}
-        return [batches.get(text_key(reference)) for reference in references]
 
     def locate(self, db: Connection, table: str, columns: Sequence[str], keys: Sequence[Row]) -> list[RowLocation]:
         """Return every deleted row of a table that has one of ``keys`` in ``columns``, in the order of deletion.
@@ -148,7 +141,7 @@ def _relink_part(db: Connection, part: StoredPart, link: Sequence[str], referenc
         and all(value in (None, original) for value, original in zip(entry.key, references[number], strict=True))
     }
     for page in paginate_rows(entries):
-        rows = Part(part.position, part.layout, list(read_rows(db, part, page).values()))
+        rows = read_part(db, part, page)
         relinked = rows.with_values(link, {index: references[number] for index, number in enumerate(page)})
         update_rows(db, part, dict(zip(page, relinked.rows, strict=True)))
     return len(entries)

@@ -74,20 +74,19 @@ class StoredBatch:
         """Return the record that a row belongs to."""
         return self._entries[part.id][number].key
 
-    def pages(self, records: Iterable[RecordKey] | None = None) -> Iterator[list[RecordKey]]:
-        """Divide ``records`` (default: all) into groups that are small enough for :meth:`load`."""
-        sizes = self._record_sizes()
-        return _paginate((record, sizes[record]) for record in (sizes if records is None else records))
+    def pages(self) -> Iterator[list[RecordKey]]:
+        """Divide the records into groups that are small enough for :meth:`load`."""
+        return _paginate(self._record_sizes().items())
 
     def load(self, records: Collection[RecordKey]) -> list[Part]:
         """Read all rows of some records, in the order of deletion."""
-        return [self._read(part, entries) for part in self.parts if (entries := self._select(part, records))]
+        return [read_part(self._db, part, entries) for part in self.parts if (entries := self._select(part, records))]
 
-    def chunks(self, records: Collection[RecordKey] | None = None, *, reverse: bool = False) -> Iterator[Part]:
-        """Yield the rows of ``records`` (default: all) a page at a time. ``reverse`` puts parents first."""
-        for part in reversed(self.parts) if reverse else self.parts:
-            for numbers in paginate_rows(self._select(part, records)):
-                yield self._read(part, numbers)
+    def chunks(self) -> Iterator[Part]:
+        """Yield all rows, a page at a time."""
+        for part in self.parts:
+            for numbers in paginate_rows(self._entries[part.id]):
+                yield read_part(self._db, part, numbers)
 
     def remove(self, records: Collection[RecordKey], **changes: Any) -> None:
         """Delete records from the archive, and apply ``changes`` to the batch's row in ``ARCHIVE``."""
@@ -112,12 +111,9 @@ class StoredBatch:
                 sizes[entry.key] += entry.size
         return sizes
 
-    def _select(self, part: StoredPart, records: Collection[RecordKey] | None) -> dict[int, RowEntry]:
-        keys = set(records or ())
-        return {n: entry for n, entry in self._entries[part.id].items() if records is None or entry.key in keys}
-
-    def _read(self, part: StoredPart, numbers: Collection[int]) -> Part:
-        return Part(part.position, part.layout, list(read_rows(self._db, part, numbers).values()), part.source)
+    def _select(self, part: StoredPart, records: Collection[RecordKey]) -> dict[int, RowEntry]:
+        keys = set(records)
+        return {n: entry for n, entry in self._entries[part.id].items() if entry.key in keys}
 
 
 def check_tables(db: Connection) -> bool:
@@ -218,6 +214,11 @@ def read_rows(db: Connection, part: StoredPart, numbers: Collection[int]) -> dic
     cells = sa.func.to_json(ARCHIVE_ROW.c.cells) if dialect_of(db) == "postgres" else ARCHIVE_ROW.c.cells
     query = sa.select(ARCHIVE_ROW.c.number, sa.cast(cells, TEXT)).where(_is_among(db, part, numbers))
     return {number: load_row(text) for number, text in db.execute(query.order_by(ARCHIVE_ROW.c.number))}
+
+
+def read_part(db: Connection, part: StoredPart, numbers: Collection[int]) -> Part:
+    """Return some rows of a part, with their layout."""
+    return Part(part.layout, list(read_rows(db, part, numbers).values()), part.source)
 
 
 def update_rows(db: Connection, part: StoredPart, rows: Mapping[int, Row]) -> None:

@@ -79,13 +79,7 @@ def add(
     jobs = {"entry": entry_id, "handler": job.handler, "payloads": payloads}
     db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
     return OutboxEntry(
-        id=entry_id,
-        **origin,
-        handler=job.handler,
-        payloads=payloads,
-        lookups=tuple(lookups),
-        check_reuse=True,
-        is_planned=True,
+        entry_id, origin["policy"], origin["sweep"], origin["tenant"], job.handler, payloads, tuple(lookups)
     )
 
 

@@ -11,8 +11,8 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.sweeps.archive_storage import outbox
-from redrive.sweeps.archive_storage.archive_format import Part, RecordKey, use_exact_text
-from redrive.sweeps.archive_storage.archive_store import StoredBatch, paginate_rows, read_entries, read_rows
+from redrive.sweeps.archive_storage.archive_format import RecordKey, use_exact_text
+from redrive.sweeps.archive_storage.archive_store import StoredBatch, paginate_rows, read_entries, read_part
 from redrive.sweeps.archives.archive_graphs import ArchiveGraph, resolve_archive
 from redrive.sweeps.archives.archive_holds import find_held, reachable
 from redrive.sweeps.archives.expiring_batch import ExpiringBatch
@@ -112,5 +112,4 @@ def _add_jobs(
         if records and part.layout.deleted and part.layout.table == job.table:
             entries = {number: entry for number, entry in read_entries(db, part).items() if entry.key in records}
             for page in paginate_rows(entries):
-                rows = Part(part.position, part.layout, list(read_rows(db, part, page).values()), part.source)
-                yield outbox.add(db, origin, job, rows, batch.reuse_lookups(part, job))
+                yield outbox.add(db, origin, job, read_part(db, part, page), batch.reuse_lookups(part, job))

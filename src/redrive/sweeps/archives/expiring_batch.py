@@ -191,10 +191,8 @@ class ExpiringBatch:
             held.update(*(self._records(relation, test, self._parameters) for test in self._hold_tests(relation)))
             moved = self._with_tenant_parameter(relation) if self._linked_tenants else relation
             for tenant, records in by_tenant.items() if len(by_tenant) > 1 else ():
-                parameters, tests = (
-                    self._parameters_for(tenant),
-                    [*self._hold_tests(moved), *self._tenant_row_tests(moved)],
-                )
+                parameters = self._parameters_for(tenant)
+                tests = [*self._hold_tests(moved), *self._tenant_row_tests(moved)]
                 held.update(*(records & self._records(moved, test, parameters) for test in tests))
         return held
 
@@ -234,10 +232,8 @@ class ExpiringBatch:
 
     def _with_tenant_parameter(self, relation: _Relation) -> _Relation:
         """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
-        name, columns = (
-            tenant_column_name(self._resolved.declared, relation.node),
-            dict[str, Any](relation.rows.c.items()),
-        )
+        name = tenant_column_name(self._resolved.declared, relation.node)
+        columns = dict[str, Any](relation.rows.c.items())
         if name is not None and name in columns:
             value, column_type = self._conditions.tenant, self._graph.types[relation.node.table][name]
             if self._graph.is_postgres:
@@ -309,10 +305,8 @@ class ExpiringBatch:
                 references, records = list(self._values(relation, link.columns)), defaultdict(set)
                 for record, values in references:
                     records[text_key(values)].add(record)
-                keys, names = (
-                    [*{key for _, key in references}],
-                    self._resolved.archives[link.parent].possible_names(list(link.referred)),
-                )
+                keys = [*{key for _, key in references}]
+                names = self._resolved.archives[link.parent].possible_names(list(link.referred))
                 for owner in (row for columns in names for row in index.locate(self._db, link.parent, columns, keys)):
                     for record in records[owner.key] if owner.batch.number >= self.header.number else ():
                         owners.append((record, owner))

@@ -143,7 +143,7 @@ class _ReuseCheck:
 
     def _live_values(self, lookup: ReuseLookup, candidates: list[Row]) -> Sequence[Row]:
         """Return the candidates that live rows have. They are compared as text only if their type cannot do it."""
-        part = Part(0, Layout(lookup.table, list(lookup.columns), [], [], []), candidates)
+        part = Part(Layout(lookup.table, list(lookup.columns), [], [], []), candidates)
         columns = self._columns(lookup)
         texts = [sa.cast(column, TEXT) for column in columns] if self._catalog.is_postgres else columns
 

@@ -697,23 +697,6 @@ class Graph:
         nodes = [self.root, *self.locked_nodes, *self.awaited_nodes]
         return list(dict.fromkeys([*(node.table for node in nodes), *parent_tables]))
 
-    def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
-        """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
-        tenant_links = self.tenant.links if self.tenant else ()
-        # The columns to search in each table, from the swept table to the one that has the tenant column.
-        lookups = [*(link.columns for link in tenant_links), (self.tenant.column,) if self.tenant else ()]
-        leading_columns = (*lookups[0], self.policy.age)
-        required_count = len(lookups[0]) + len(self.policy.age_columns)
-        indexes = [(self.root.table, tuple(dict.fromkeys((*leading_columns, *self.key))), required_count)]
-        indexes += [(link.parent, columns, 1) for link, columns in zip(tenant_links, lookups[1:], strict=True)]
-        indexes += [
-            (holds.table, as_tuple(holds.object), 1) for holds in self.policy.all_holds if isinstance(holds, Holds)
-        ]
-        links = [node.path[-1] for node in self.nodes[1:]] + self.nullified
-        links += [reference.link for node in self.nodes for reference in node.references if not reference.is_hold]
-        indexes += [(link.table, link.columns, 1) for link in links]
-        return [index for index in dict.fromkeys(indexes) if index[1]]
-
     @cached_property
     def subject(self) -> str:
         """A description of the policy's table, action and legal holds, stored with a sweep to detect policy changes.

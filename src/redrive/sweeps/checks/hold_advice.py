@@ -12,13 +12,13 @@ from redrive.sweeps.catalog.graph import Graph, Node, Owner, TableLink
 from redrive.sweeps.catalog.links import nullable_columns
 from redrive.sweeps.catalog.proposals import ReferenceProposals, tenant_tables
 from redrive.sweeps.catalog.references import SchemaCatalog
-from redrive.sweeps.catalog.schema import applicable_holds, applicable_peers
+from redrive.sweeps.catalog.schema import applicable_holds, applicable_peers, hold_declarations
 from redrive.sweeps.checks.hold_check import Problem, consequence
 from redrive.sweeps.database.columns import NUMBERS, split_name
 from redrive.sweeps.database.tables import own_time
 from redrive.sweeps.database.times import has_passed, is_at_or_after
 from redrive.sweeps.policies.naming import HOLD, HOLD_DETAIL, HOLD_END, matching_names
-from redrive.sweeps.policies.policy import Child, Holds, RetentionPolicy, RowHold
+from redrive.sweeps.policies.policy import Holds, RetentionPolicy, RowHold
 from redrive.sweeps.selection.rows import Rows
 
 _Source = tuple[str, Holds | RowHold]
@@ -32,11 +32,9 @@ def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
     return reached
 
 
-def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[_Source]:
+def declared_sources(policies: Iterable[RetentionPolicy]) -> Iterator[_Source]:
     """Yield each hold source of some policies and their children, with the table that it protects."""
-    for owner in owners:
-        yield from ((owner.table, holds) for holds in (owner.holds if isinstance(owner, Child) else owner.all_holds))
-        yield from declared_sources(owner.children)
+    return ((source.table, source.holds) for policy in policies for source in hold_declarations(policy))
 
 
 def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Sequence[RetentionPolicy]) -> list[str]:

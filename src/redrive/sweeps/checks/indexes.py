@@ -110,17 +110,11 @@ class _Finder:
         if fully_scanned:
             yield self._missing_index(table, needed_columns, fully_scanned, ideal_columns)
         elif partly_indexed:
-            yield self._missing_index(
-                table, needed_columns, partly_indexed, ideal_columns, "batches may also read rows that have not expired"
-            )
+            effect = "batches may also read rows that have not expired"
+            yield self._missing_index(table, needed_columns, partly_indexed, ideal_columns, effect)
         elif without_tenant_index and path and not path.links:
-            yield self._missing_index(
-                table,
-                tenant_columns,
-                without_tenant_index,
-                tenant_columns,
-                "listing the tenants scans the table for each one",
-            )
+            effect = "listing the tenants scans the table for each one"
+            yield self._missing_index(table, tenant_columns, without_tenant_index, tenant_columns, effect)
 
     def for_lookups(self) -> Iterator[MissingIndex]:
         """Yield the indexes that are missing to look up tenants, holds, children and references."""

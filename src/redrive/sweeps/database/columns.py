@@ -120,6 +120,11 @@ def without_length(kind: TypeEngine[Any]) -> TypeEngine[Any]:
     return sa.VARCHAR() if isinstance(kind, sa.VARCHAR | sa.CHAR) else kind
 
 
+def bigint(number: int) -> ColumnElement[int]:
+    """Build a literal that can exceed 32 bits, such as a time in microseconds."""
+    return sa.literal(number, sa.BigInteger())
+
+
 def julian_day(column: ColumnElement[Any]) -> ColumnElement[Any]:
     """Parse SQLite text as a Julian day, or NULL unless it begins with a date.
 

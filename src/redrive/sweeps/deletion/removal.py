@@ -150,9 +150,8 @@ def _remove(
         if archiver is not None:
             archiver.finish(len(keys))
         if not policy.deletes and keys:
-            reverted_keys = set(
-                _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
-            )  # by one of the application's triggers
+            # One of the application's triggers can revert the change.
+            reverted_keys = set(_fetch_keys(db, rows.expired_keys_query(scope, keys=keys)))
             keys = [key for key in keys if key not in reverted_keys]
     digest = keyed_digest(secret, keys)
     return RemovedRows(len(positions), list(positions[-1]), len(keys), digest, child_count, parents=parents)
@@ -244,8 +243,13 @@ def _prepare_removal(
     late_rows = LateRows(db, rows.row_locks, node, parameters)
     if archiver is not None:
         archiver.prepare(node, action, parameters)
-    rows.clear_references(db, node, parameters, late_rows.change)
+    for referrer in node.set_null:
+        late_rows.change(referrer, partial(_clear_references, db, rows.reference_updates[referrer], parameters))
     return late_rows
+
+
+def _clear_references(db: Connection, update: Any, parameters: dict[str, Any]) -> int:
+    return db.execute(update, parameters).rowcount
 
 
 def _delete_rows(

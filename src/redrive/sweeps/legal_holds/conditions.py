@@ -27,6 +27,7 @@ from redrive.sweeps.catalog.periods import period_cutoff
 from redrive.sweeps.database.columns import (
     TEXT,
     any_row,
+    bigint,
     columns_equal,
     condition,
     evaluate_on_row,
@@ -271,7 +272,7 @@ class Conditions:
 
     def _has_expired(self, policy: RetentionPolicy, table: str, row: FromClause, tenant: TenantPath | None) -> Test:
         """Test whether a row has a valid age, and has outlived the period that a policy gives its tenant."""
-        cutoff = self.cutoff(policy.periods, self.tenant_of(row, tenant), AS_OF - _bigint(policy.keep_us))
+        cutoff = self.cutoff(policy.periods, self.tenant_of(row, tenant), AS_OF - bigint(policy.keep_us))
         has_time = is_at_or_after(self._graph.age(policy, table, row), policy.unit, EARLIEST)
         return and_(has_time, self._graph.is_older(policy, table, row, cutoff))
 
@@ -424,7 +425,3 @@ class Conditions:
         """Return the table of tenants, and the cutoff for the period in its ``column``."""
         tenants = self._graph.table(periods.table).alias()
         return tenants, period_cutoff(tenants.c[column], periods.unit, AS_OF, periods.forever)
-
-
-def _bigint(number: int) -> ColumnElement[int]:
-    return sa.literal(number, sa.BigInteger())

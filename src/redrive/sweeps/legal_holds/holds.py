@@ -12,7 +12,7 @@ from redrive.sweeps.catalog.graph import Graph, Node, Owner, Protection
 from redrive.sweeps.database.columns import any_row, are_comparable, evaluate_on_row, is_blank
 from redrive.sweeps.database.identifiers import may_be_uuid, normalize_id, normalized_id_sql
 from redrive.sweeps.database.times import has_passed, is_false, is_not_true, is_true, is_unset
-from redrive.sweeps.database.zones import UTC_ONLY, Zones
+from redrive.sweeps.database.zones import Zones
 from redrive.sweeps.policies.policy import Holds, RowHold, as_tuple
 
 _PADDING: Final = sa.literal_column("'0 \t\r\n'", sa.Text())
@@ -62,13 +62,11 @@ def any_tenant_held(graph: Graph, owner: Owner, protection: Protection) -> Colum
     return any_row(active_holds, *(is_blank(active_holds.c[column]) for column in objects))
 
 
-def has_hold_flag(
-    hold: RowHold, rows: sa.FromClause, unit: str | None, graph: Graph | None = None
-) -> ColumnElement[bool]:
+def has_hold_flag(hold: RowHold, rows: sa.FromClause, unit: str | None, graph: Graph) -> ColumnElement[bool]:
     """Test whether a row is held by its own columns."""
     if hold.column is None:
         return _not_false(hold, rows, graph)
-    column, zones = rows.c[hold.column], graph.hold_zones(hold) if graph else UTC_ONLY
+    column, zones = rows.c[hold.column], graph.hold_zones(hold)
     return and_(is_not_true(or_(is_unset(column), has_passed(column, unit, zones))), _not_false(hold, rows, graph))
 
 
@@ -94,7 +92,7 @@ def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     return (sa.select(*columns) if columns else sa.select(sa.true())).select_from(table).where(*tests).subquery()
 
 
-def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONLY) -> ColumnElement[bool]:
+def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones) -> ColumnElement[bool]:
     """Test whether a hold is open, given its ``released`` column."""
     return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit, zones))))
 
@@ -160,7 +158,7 @@ def _match_without_index(
     return sa.case((and_(*only_if, is_listed), sa.true()), else_=sa.false())
 
 
-def _not_false(holds: Holds | RowHold, row: sa.FromClause, graph: Graph | None) -> ColumnElement[bool]:
+def _not_false(holds: Holds | RowHold, row: sa.FromClause, graph: Graph) -> ColumnElement[bool]:
     """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
-    where = graph.in_zones(holds.where, row, graph.hold_zones(holds), "OR") if graph else holds.where
+    where = graph.in_zones(holds.where, row, graph.hold_zones(holds), "OR")
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())

@@ -373,10 +373,8 @@ class RetentionPolicy:
         The descriptions must match, except that this policy may have additional legal holds on child tables. Terms that
         depend on the schema are left to :meth:`redrive.sweeps.catalog.graph.Graph.can_continue_sweep`.
         """
-        (stored_subject, *stored_holds), (current_subject, *current_holds) = (
-            subject.split("; "),
-            self.subject.split("; "),
-        )
+        stored_subject, *stored_holds = subject.split("; ")
+        current_subject, *current_holds = self.subject.split("; ")
         stored_holds = [term for term in stored_holds if not term.startswith(REFLECTED)]
         return current_subject == stored_subject and set(stored_holds) <= set(current_holds)
 

@@ -13,7 +13,7 @@ from redrive.ledger.statements import ledger_now
 from redrive.ledger.stats.load import LoadMeter
 from redrive.ledger.tx import Tx
 from redrive.sweeps.database.tables import PARTITION, SWEEP
-from redrive.sweeps.deletion.batch import PartitionResult
+from redrive.sweeps.deletion.batch import RESUMABLE
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.selection.target import SweptDatabase
 
@@ -50,32 +50,18 @@ class Forecast(Record):
 def forecast(target: SweptDatabase, policy: RetentionPolicy, ledger: Ledger, period_us: int | None) -> Forecast:
     """Estimate the next sweep from previous sweeps and the current workers and limits."""
     columns = PARTITION.c
-    policy_sweeps = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
-    is_processed = columns.result.not_in((PartitionResult.CANCELLED, PartitionResult.DISABLED))
+    sweeps = sa.select(SWEEP.c.sweep).where(SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0)
+    latest = sweeps.order_by(SWEEP.c.due_at.desc()).limit(1)
+    is_processed = columns.result.not_in(RESUMABLE)
+    has_partition = sa.exists().where(columns.sweep == SWEEP.c.sweep)
+    last_processed = latest.where(has_partition.where(is_processed))
+    # Small partitions finish first, so a running sweep understates the rows of a partition.
+    last_ended = last_processed.where(~has_partition.where(columns.result.is_(None), columns.problem.is_(None)))
+    last_sweep = last_processed.scalar_subquery()
+    measured_sweep = sa.func.coalesce(last_ended.scalar_subquery(), last_sweep)
     with target.read_transaction() as db:
-        partitions = db.scalar(
-            sa.select(SWEEP.c.partitions).where(*policy_sweeps).order_by(SWEEP.c.due_at.desc()).limit(1)
-        )
-        has_processed = sa.exists().where(columns.sweep == SWEEP.c.sweep, is_processed)
-        last_sweep = (
-            sa.select(SWEEP.c.sweep)
-            .where(*policy_sweeps, has_processed)
-            .order_by(SWEEP.c.due_at.desc())
-            .limit(1)
-            .scalar_subquery()
-        )
+        partitions = db.scalar(latest.with_only_columns(SWEEP.c.partitions))
         average_us = db.scalar(sa.select(sa.func.avg(columns.took_us)).where(columns.sweep == last_sweep, is_processed))
-        # Small partitions finish first, so a running sweep understates the rows of a partition.
-        is_running = sa.exists().where(
-            columns.sweep == SWEEP.c.sweep, columns.result.is_(None), columns.problem.is_(None)
-        )
-        last_ended = (
-            sa.select(SWEEP.c.sweep)
-            .where(*policy_sweeps, has_processed, ~is_running)
-            .order_by(SWEEP.c.due_at.desc())
-            .limit(1)
-        )
-        measured_sweep = sa.func.coalesce(last_ended.scalar_subquery(), last_sweep)
         rows_per_partition = db.scalar(
             sa.select(sa.func.avg(columns.deleted)).where(columns.sweep == measured_sweep, is_processed)
         )

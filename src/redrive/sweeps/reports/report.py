@@ -227,6 +227,13 @@ def load_sweep(db: Connection, sweep: str) -> Any:
     return row
 
 
+def unfinished_partitions(sweep: str) -> sa.Select[Any]:
+    """Select the delivery, tenant and problem of a sweep's unfinished partitions, starting with those with errors."""
+    columns = PARTITION.c
+    query = sa.select(*columns["delivery", "tenant", "problem"]).where(columns.sweep == sweep, columns.result.is_(None))
+    return query.order_by(columns.problem.is_(None), columns.number)
+
+
 def awaits_confirmation(row: Any) -> bool:
     """Return whether a sweep awaits confirmation, for example because it exceeds ``max_share``.
 
@@ -260,16 +267,8 @@ def build_sweep_view(db: Connection, row: Any) -> SweepView:
     period was lengthened.
     """
     partition_columns = PARTITION.c
-    columns = (
-        partition_columns.deleted,
-        partition_columns.children,
-        partition_columns.held,
-        partition_columns.narrowed,
-        BLOCKED,
-        HELD_WITHOUT_HOLD,
-        WAITING,
-        WITHOUT_TENANT,
-    )
+    stored_counts = partition_columns["deleted", "children", "held", "narrowed"]
+    columns = (*stored_counts, BLOCKED, HELD_WITHOUT_HOLD, WAITING, WITHOUT_TENANT)
     sums: list[sa.ColumnElement[Any]] = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
     sums.append(sa.func.count(partition_columns.tenant.distinct()).filter(_HAS_INVALID_PERIOD))
     sums.append(sa.func.count().filter(_IS_STOPPED))
@@ -329,11 +328,7 @@ def _sum_by_table(db: Connection, sweep: str, counts: sa.ColumnElement[str]) -> 
 
 def describe_failing_partition(db: Connection, sweep: str) -> str | None:
     """Describe the first unfinished partition whose attempts fail until an operator fixes the cause."""
-    columns = PARTITION.c
-    failing = sa.select(columns.tenant, columns.problem).where(
-        columns.sweep == sweep, columns.result.is_(None), FAILING
-    )
-    first = db.execute(failing.order_by(columns.number).limit(1)).first()
+    first = db.execute(unfinished_partitions(sweep).where(FAILING).limit(1)).first()
     return None if first is None else f"{first.tenant}: {first.problem}"
 
 
@@ -398,13 +393,7 @@ def latest_complete(db: Connection, policy: str, since_at: int = 0) -> Any:
 
 def describe_failed_partition(db: Connection, sweep: str, standing: Standing) -> str | None:
     """Describe an unfinished partition that will not be retried. Examines a few, starting with those with errors."""
-    columns = PARTITION.c
-    unfinished = sa.select(columns.delivery, columns.tenant, columns.problem).where(
-        columns.sweep == sweep, columns.result.is_(None)
-    )
-    for partition in db.execute(
-        unfinished.order_by(columns.problem.is_(None), columns.number).limit(_MAX_EXAMINED)
-    ).all():
+    for partition in db.execute(unfinished_partitions(sweep).limit(_MAX_EXAMINED)).all():
         if (state := standing(partition.delivery)) in ("dead", "cancelled"):
             return f"{partition.tenant}: {partition.problem or f'delivery {partition.delivery} is {state}'}"
     return None
@@ -449,10 +438,8 @@ def tenant_results(
             statuses,
             key=lambda status: _STATES_WORST_FIRST.index(status.state) if status.state in _STATES_WORST_FIRST else 0,
         )
-        deleted, narrowed = (
-            sum(status.part.deleted for status in statuses),
-            sum(status.part.narrowed for status in statuses),
-        )
+        deleted = sum(status.part.deleted for status in statuses)
+        narrowed = sum(status.part.narrowed for status in statuses)
         held, remaining = sum(status.held for status in statuses), sum(status.left for status in statuses)
         failed = sum(status.left for status in statuses if status.state == "dead")
         blocked = sum(status.blocked for status in statuses)
@@ -460,11 +447,7 @@ def tenant_results(
         newest = max(
             (status.part for status in statuses), key=lambda partition: partition.ended_at or partition.began_at or 0
         )
-        versions_and_duration = (
-            newest.policy_version,
-            newest.hold_version,
-            sum(status.part.took_us or 0 for status in statuses) or None,
-        )
+        took_us = sum(status.part.took_us or 0 for status in statuses) or None
         state, problem = worst.state, worst.part.problem
         if worst.part.bounds.get("cutoff_at") == INVALID_CUTOFF and worst.part.result not in _UNFINISHED:
             state, problem = "blocked", INVALID_PERIOD
@@ -472,7 +455,8 @@ def tenant_results(
             problem = problem or "remaining rows are not counted because the policy has changed"
         delivery = "" if "without_tenant" in worst.part.bounds else worst.part.delivery
         kept = blocked, sum(status.waiting for status in statuses), sum(status.stuck for status in statuses)
-        yield TenantView(tenant, state, *counts, problem, delivery, failed, *versions_and_duration, *kept)
+        versions = newest.policy_version, newest.hold_version
+        yield TenantView(tenant, state, *counts, problem, delivery, failed, *versions, took_us, *kept)
 
 
 class _PartitionStatus(NamedTuple):
@@ -521,10 +505,8 @@ def verify_receipts(db: Connection, sweep: str) -> ReceiptVerification:
             f"partition {partition.number} ({partition.tenant}): {problem}"
             for problem in _chain_problems(partition, partition_receipts)
         ]
-        receipts, deleted = (
-            receipts + len(partition_receipts),
-            deleted + sum(receipt.deleted for receipt in partition_receipts),
-        )
+        receipts += len(partition_receipts)
+        deleted += sum(receipt.deleted for receipt in partition_receipts)
         sweep_digest.update(partition.digest.encode())
     problems += [*_gap_problems(expected_number, partition_count + 1), *_orphan_problems(db, sweep)]
     return ReceiptVerification(sweep, receipts, deleted, sweep_digest.hexdigest(), tuple(problems))

@@ -18,7 +18,7 @@ from redrive.ledger.tx import Tx, int_array
 from redrive.sweeps.database.tables import PARTITION, RECEIPT, SWEEP
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import ledger_tenant
-from redrive.sweeps.reports.report import latest_complete
+from redrive.sweeps.reports.report import latest_complete, unfinished_partitions
 
 _IDLE_US: Final = 90 * SECOND
 _PAGE_SIZE: Final = 1000
@@ -51,11 +51,7 @@ def find_stalled_sweep(db: sa.Connection, ledger: Ledger, policy: RetentionPolic
     idle_since_at = now - _IDLE_US - (policy.rate.interval_ns // 1000 if policy.rate else 0)
     if sweep is None or _has_progressed(db, sweep, idle_since_at):
         return None
-    columns = PARTITION.c
-    unfinished = sa.select(columns.delivery, columns.tenant).where(
-        columns.sweep == sweep.sweep, columns.result.is_(None)
-    )
-    partitions = db.execute(unfinished.order_by(columns.problem.is_(None), columns.number)).all()
+    partitions = db.execute(unfinished_partitions(sweep.sweep)).all()
 
     def is_stalled(tx: Tx) -> bool:
         prefer_index_scans(tx)

@@ -71,7 +71,7 @@ def join_sql(link: TableLink, types: Mapping[str, Types], child: str = "archived
     return f"({sa.and_(*tests).compile(dialect=dialect, compile_kwargs={'literal_binds': True})})"
 
 
-def tenant_sql(path: TenantPath, types: Mapping[str, Types] | None = None) -> str:
+def tenant_sql(path: TenantPath, types: Mapping[str, Types]) -> str:
     """Return the SQL expression for the tenant of the row with the alias ``archived``.
 
     Each foreign key in ``path`` becomes a nested subquery on the live parent table.
@@ -79,6 +79,6 @@ def tenant_sql(path: TenantPath, types: Mapping[str, Types] | None = None) -> st
     aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
     value = f"{aliases[-1]}.{quote_identifier(path.column)}"
     for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):
-        table, test = escape_colons(quote_table(link.parent)), join_sql(link, types or {}, child, parent)
+        table, test = escape_colons(quote_table(link.parent)), join_sql(link, types, child, parent)
         value = compose("live_value", value=value, table=table, alias=parent, test=test)
     return value

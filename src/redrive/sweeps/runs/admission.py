@@ -125,11 +125,8 @@ def admit_sweep(
             row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one()
             if row.admitted_at is not None or row.cancelled_at is not None:
                 break
-            queued_count, pending = (
-                row.queued,
-                _unqueued_partitions(db, row)
-                or _store_next_partitions(db, rows, row, now(), tenant_limit, without_tenant),
-            )
+            queued_count, pending = row.queued, _unqueued_partitions(db, row)
+            pending = pending or _store_next_partitions(db, rows, row, now(), tenant_limit, without_tenant)
         tenant_limit = adjust_batch_size(tenant_limit, time.monotonic() - started_s, TARGET_LISTING_S, 1, CHUNK_SIZE)
         if pending:
             queue(pending)
@@ -339,11 +336,5 @@ def _split_tenant(db: Connection, rows: Rows, remaining: Scope) -> tuple[list[Sc
 def _partition_row(partition: SweepPartition, bounds: dict[str, Any]) -> dict[str, Any]:
     """Build the database row of a new partition, with its fencing token and all progress counters at zero."""
     counts = dict.fromkeys(("round", "fence", "batches", "deleted", "children", "held", "narrowed"), 0)
-    columns = {
-        "sweep": partition.sweep,
-        "number": partition.number,
-        "tenant": partition.tenant,
-        "bounds": bounds,
-        "digest": "",
-    }
-    return {"delivery": partition.delivery, **columns, **counts}
+    names = {name: getattr(partition, name) for name in ("delivery", "sweep", "number", "tenant")}
+    return {**names, "bounds": bounds, "digest": "", **counts}

@@ -5,11 +5,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from redrive.domain.values import check_label
 from redrive.errors import Conflict
 from redrive.sweeps.database.guard import admit_alone, stop_batches
 from redrive.sweeps.database.tables import PARTITION, SWEEP
-from redrive.sweeps.deletion.batch import AWAITS_CONFIRMATION, PartitionResult
+from redrive.sweeps.deletion.batch import AWAITS_CONFIRMATION, RESUMABLE, PartitionResult
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.reports.report import build_sweep_view, load_sweep
 from redrive.sweeps.runs.admission import CHUNK_SIZE, SweepPartition
@@ -25,11 +24,7 @@ def cancel_sweep(target: SweptDatabase, sweep: str, reason: str, actor: str, now
             raise Conflict(f"{sweep} is already cancelled", param="sweep")
         if (view := build_sweep_view(db, row)).ended_at is not None and not view.awaits_confirmation:
             raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
-        cancellation = {
-            "cancelled_at": now(),
-            "cancelled_by": check_label(actor, "actor"),
-            "cancelled_why": reason,
-        }
+        cancellation = {"cancelled_at": now(), "cancelled_by": str(actor), "cancelled_why": reason}
         db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cancellation))
 
 
@@ -63,35 +58,23 @@ def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int, only_unc
 
     If none follow ``last_number``, mark the sweep for readmission and return None.
     """
-    partition_columns = PARTITION.c
-    columns = (
-        partition_columns.delivery,
-        partition_columns.number,
-        partition_columns.round,
-        partition_columns.tenant,
-        partition_columns.bounds,
-    )
-    is_stopped = (
-        partition_columns.sweep == sweep.sweep,
-        partition_columns.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED)),
+    columns = PARTITION.c
+    stopped = sa.select(*columns["delivery", "number", "round", "tenant", "bounds"]).where(
+        columns.sweep == sweep.sweep,
+        columns.result.in_(RESUMABLE),
         AWAITS_CONFIRMATION if only_unconfirmed else sa.true(),
+        columns.number > last_number,
     )
-    page_query = (
-        sa.select(*columns)
-        .where(*is_stopped, partition_columns.number > last_number)
-        .order_by(partition_columns.number)
-        .limit(CHUNK_SIZE)
-    )
-    partitions = db.execute(page_query).all()
+    partitions = db.execute(stopped.order_by(columns.number).limit(CHUNK_SIZE)).all()
     for delivery, number, round_, tenant, bounds in partitions:
         next_round = SweepPartition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
         changes = {"delivery": next_round.delivery, "round": next_round.round, "fence": 0}
         changes |= dict.fromkeys(("result", "ended_at", "differs_at", "problem"))
-        db.execute(sa.update(PARTITION).where(partition_columns.delivery == delivery).values(**changes))
+        db.execute(sa.update(PARTITION).where(columns.delivery == delivery).values(**changes))
     if partitions:
         return int(partitions[-1].number)
-    is_open = partition_columns.sweep == sweep.sweep, partition_columns.result.is_(None)
-    first_open = db.scalar(sa.select(sa.func.min(partition_columns.number)).where(*is_open))
+    is_open = columns.sweep == sweep.sweep, columns.result.is_(None)
+    first_open = db.scalar(sa.select(sa.func.min(columns.number)).where(*is_open))
     if first_open or sweep.cancelled_at is not None:
         cleared = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why", "admitted_at"))
         queued = {"queued": first_open - 1} if first_open else {}

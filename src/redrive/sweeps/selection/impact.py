@@ -22,7 +22,7 @@ from redrive.sweeps.policies.scope import Scope
 from redrive.sweeps.selection.custom_partitions import CHUNK_SIZE, CUSTOM_PARTITIONED
 from redrive.sweeps.selection.rows import Rows
 from redrive.sweeps.selection.stuck_rows import count_stuck
-from redrive.sweeps.selection.survey import HoldCount, SweepSurvey, count_sweep_rows, scopes
+from redrive.sweeps.selection.survey import HoldCount, SweepSurvey, TableImpact, count_sweep_rows, scopes, table_impact
 from redrive.sweeps.selection.tenant_counts import count_each, count_matching, run_each
 
 FIRST_SWEEP_SHARE: Final = 0.2
@@ -37,20 +37,6 @@ BACKLOG_AGE: Final = 7 * DAY
 """Rows that expired longer ago than this are a backlog."""
 MAX_WAITING_TENANTS: Final = 500
 """If more tenants need confirmation, the whole sweep does."""
-
-
-@dataclass(frozen=True, slots=True)
-class TableImpact(Record):
-    """The rows that a sweep would delete or change in one table."""
-
-    table: str
-    affected: int
-    total: int
-    share: float
-    """``affected`` as a fraction of ``total``, from 0 to 1."""
-
-    def __str__(self) -> str:
-        return f"{self.affected:,} of {self.total:,} rows in {self.table} ({format_percent(self.share)})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +117,7 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int, *, is_first_sweep
     excess, waiting_tenants = _find_excess(db, rows, cutoff_at, totals, policy.max_share or 1.0)
     limit = f"max_share is {(policy.max_share or 1.0) * 100:g}%"
     if is_first_sweep:
-        tables, blocked_by = _table_impacts(totals), totals.counts.blocked_by
+        tables, blocked_by = totals.tables, totals.counts.blocked_by
         excess = _describe_excess(tables, blocked_by, FIRST_SWEEP_SHARE, FIRST_SWEEP_MINIMUM)
         limit = "the policy is new or changed, and has no archive"
     return Impact(
@@ -140,7 +126,7 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int, *, is_first_sweep
         keep_us=policy.keep_us,
         cutoff_at=cutoff_at,
         tenant_periods=policy.periods is not None,
-        tables=_table_impacts(totals),
+        tables=tuple(totals.tables),
         holds=_with_coverage(db, rows, totals.holds),
         held=totals.counts.held,
         blocked_by=dict(totals.counts.blocked_by),
@@ -162,19 +148,11 @@ def _find_refusal(db: Connection, rows: Rows) -> str | None:
     return None
 
 
-def _table_impact(table: str, affected: int, total: int) -> TableImpact:
-    return TableImpact(table, affected, total, affected / max(total, 1))
-
-
-def _table_impacts(totals: SweepSurvey) -> tuple[TableImpact, ...]:
-    return tuple(_table_impact(table.table, table.affected, table.total) for table in totals.tables)
-
-
 def _find_excess(
     db: Connection, rows: Rows, cutoff_at: int, totals: SweepSurvey, limit: float
 ) -> tuple[str | None, tuple[str, ...]]:
     """Describe the rows that exceed the share ``limit``, and return the tenants that can wait for them alone."""
-    excess = _describe_excess(_table_impacts(totals), totals.counts.blocked_by, limit)
+    excess = _describe_excess(totals.tables, totals.counts.blocked_by, limit)
     if limit >= 1 or rows.graph.tenant is None or (excess and rows.policy.periods is None):
         return excess, ()
     large_losses = (
@@ -186,14 +164,14 @@ def _find_excess(
         return excess, ()
     tenants = tuple(loss.tenant for loss in losses)
     affected, total = sum(loss.affected for loss in losses), sum(loss.total for loss in losses)
-    description = f"{_table_impact(rows.graph.root.table, affected, total)} for {name_tenants(tenants)}"
+    description = f"{table_impact(rows.graph.root.table, affected, total)} for {name_tenants(tenants)}"
     if _affects_whole_policy(db, rows, len(losses), limit):
         return excess or description, ()
     if excess:  # only a tenant's own period can explain a table's excess
         explained = {loss.tenant: loss.total for loss in losses if loss.has_own_period}
         others = count_sweep_rows(db, rows, cutoff_at, other_than=explained)
-        root, *children = _table_impacts(others)
-        root = _table_impact(root.table, root.affected, root.total - sum(explained.values()))
+        root, *children = others.tables
+        root = table_impact(root.table, root.affected, root.total - sum(explained.values()))
         if _describe_excess([root, *children], others.counts.blocked_by, limit):
             return excess, ()
     return description, tenants
@@ -261,10 +239,3 @@ def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tupl
         ):
             protected_counts.update(dict(zip(active_sources, totals, strict=True)))
     return tuple(replace(source, covered=protected_counts[source.table, source.source]) for source in sources)
-
-
-def format_percent(share: float) -> str:
-    """Format a fraction as a percentage, without rounding it to none or all."""
-    if 0 < share < 0.001:
-        return "<0.1%"
-    return ">99.9%" if 0.999 < share < 1 else f"{round(share * 100, 1):g}%"

@@ -7,7 +7,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property, partial, wraps
+from functools import cached_property, wraps
 from typing import Any, Final, NoReturn, Self
 
 import sqlalchemy as sa
@@ -35,7 +35,7 @@ from redrive.sweeps.database.columns import (
 from redrive.sweeps.legal_holds.conditions import Conditions
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Scope, Value
-from redrive.sweeps.selection.locks import LateRows, RowLocks
+from redrive.sweeps.selection.locks import RowLocks
 
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
@@ -220,25 +220,6 @@ class Rows:
             tests = [row_filter, *self.row_locks.counting_tests(referrer)]
             updates[referrer] = sa.update(table).where(*tests).values(nulls)
         return updates
-
-    def clear_references(
-        self,
-        db: Connection,
-        node: Node,
-        parameters: dict[str, Any],
-        run: Callable[[Node, Callable[[], int]], int] | None = None,
-    ) -> None:
-        """Clear the references of a node's ``set_null`` children, just before deleting the node's rows.
-
-        If the late rows are locked already, ``run`` is their :meth:`LateRows.change`.
-        """
-
-        def clear(referrer: Node) -> int:
-            return db.execute(self.reference_updates[referrer], parameters).rowcount
-
-        run = run or LateRows(db, self.row_locks, node, parameters).change
-        for referrer in node.set_null:
-            run(referrer, partial(clear, referrer))
 
     def _locked_rows_filter(self, node: Node) -> Test:
         """Match the swept rows in the ``keys`` parameter, which the batch has locked, for a statement on ``node``.

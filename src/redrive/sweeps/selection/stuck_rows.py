@@ -15,7 +15,7 @@ from sqlalchemy import ColumnElement, Connection, FromClause, and_, or_
 from redrive.domain.units import DAY, YEAR
 from redrive.sweeps.catalog.graph import Graph, Reference, Release, TenantPath
 from redrive.sweeps.catalog.joins import Test, with_planner_fence
-from redrive.sweeps.database.columns import correlated_expression
+from redrive.sweeps.database.columns import bigint, correlated_expression
 from redrive.sweeps.database.tables import SWEEP
 from redrive.sweeps.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.sweeps.legal_holds.conditions import AS_OF, Conditions
@@ -42,9 +42,9 @@ class _LastingConditions(Conditions):
 
     def _has_expired(self, policy: RetentionPolicy, table: str, row: FromClause, tenant: TenantPath | None) -> Test:
         """Test whether a row will ever expire. The cutoff is not positive for an invalid or endless period."""
-        has_period = self.cutoff(policy.periods, self.tenant_of(row, tenant), _bigint(1)) > 0
+        has_period = self.cutoff(policy.periods, self.tenant_of(row, tenant), bigint(1)) > 0
         has_time = is_at_or_after(self._graph.age(policy, table, row), policy.unit, EARLIEST)
-        return and_(has_period, has_time, self._graph.is_older(policy, table, row, AS_OF + _bigint(_NEVER_US)))
+        return and_(has_period, has_time, self._graph.is_older(policy, table, row, AS_OF + bigint(_NEVER_US)))
 
     def _tenant_cutoffs(self, periods: Tenants, column: str) -> tuple[FromClause, ColumnElement[int]]:
         """On SQLite, define the cutoff in a CTE. Inside these conditions, it can exceed the parser's nesting limit."""
@@ -79,12 +79,12 @@ class _LastingConditions(Conditions):
         elif release.is_mutual:
             lag_us, may_stay = _SWEEP_LAG_US, sa.false()
         else:
-            sweeps, is_recent = sa.exists().correlate(None), SWEEP.c.due_at > AS_OF - _bigint(_IDLE_POLICY_US)
+            sweeps, is_recent = sa.exists().correlate(None), SWEEP.c.due_at > AS_OF - bigint(_IDLE_POLICY_US)
             lag_us, may_stay = _SWEEP_LAG_US, sweeps.where(SWEEP.c.policy == policy.name, is_recent)
             if isinstance(release, _ScheduledRelease):
                 may_stay |= ~sweeps.where(SWEEP.c.policy == self._graph.policy.name, ~is_recent)
-        cutoff = self.cutoff(policy.periods, self.tenant_of(row, release.tenant), AS_OF - _bigint(policy.keep_us))
-        is_overdue = self._graph.is_older(policy, release.table, row, cutoff - _bigint(lag_us))
+        cutoff = self.cutoff(policy.periods, self.tenant_of(row, release.tenant), AS_OF - bigint(policy.keep_us))
+        is_overdue = self._graph.is_older(policy, release.table, row, cutoff - bigint(lag_us))
         return and_(*tests, or_(may_stay, is_not_true(is_overdue)))
 
     def _position(self, row: FromClause) -> ColumnElement[Any]:
@@ -143,7 +143,3 @@ def _stuck_rows(rows: Rows) -> Rows:
         }
         rows.built[(_StuckRows,)] = _StuckRows(rows.policy, replace(rows.graph, archives=hidden, releases=releases))
     return cast("Rows", rows.built[(_StuckRows,)])
-
-
-def _bigint(number: int) -> ColumnElement[int]:
-    return sa.literal(number, sa.BigInteger())

@@ -23,12 +23,29 @@ _Source = tuple[str, Holds | RowHold, str | None]
 
 
 @dataclass(frozen=True, slots=True)
-class TableCount(Record):
-    """The number of rows that a sweep would remove from a table, and the table's size."""
+class TableImpact(Record):
+    """The rows that a sweep would delete or change in one table."""
 
     table: str
     affected: int
     total: int
+    share: float
+    """``affected`` as a fraction of ``total``, from 0 to 1."""
+
+    def __str__(self) -> str:
+        return f"{self.affected:,} of {self.total:,} rows in {self.table} ({format_percent(self.share)})"
+
+
+def table_impact(table: str, affected: int, total: int) -> TableImpact:
+    """Return the effect on a table of ``total`` rows."""
+    return TableImpact(table, affected, total, affected / max(total, 1))
+
+
+def format_percent(share: float) -> str:
+    """Format a fraction as a percentage, without rounding it to none or all."""
+    if 0 < share < 0.001:
+        return "<0.1%"
+    return ">99.9%" if 0.999 < share < 1 else f"{round(share * 100, 1):g}%"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +67,7 @@ class SweepSurvey:
     """The effect of a sweep on the current data."""
 
     counts: ExpiredRowCounts
-    tables: list[TableCount]
+    tables: list[TableImpact]
     """The swept table, followed by its descendants."""
     holds: list[HoldCount]
     blocked_scopes: Sequence[Scope] = ()
@@ -63,11 +80,16 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
             Scope.for_partition(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at)
         )
         return
+    yield from tenant_scopes(db, rows, cutoff_at)
+    yield from rows.scopes_without_tenant(db, cutoff_at)
+
+
+def tenant_scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
+    """Yield a scope for each tenant that has expired rows."""
     last_tenant = None
     while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all():
         yield from (Scope(tenant, cutoff_at) for tenant, has_expired, _ in tenants if has_expired)
         last_tenant = tenants[-1][0]
-    yield from rows.scopes_without_tenant(db, cutoff_at)
 
 
 def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Container[str] = ()) -> SweepSurvey:
@@ -92,7 +114,7 @@ def count_sweep_rows(db: Connection, rows: Rows, cutoff_at: int, other_than: Con
     for _, (totals,) in run_each(db, rows, _protected, held_scopes):
         sums.update(dict(zip(sources, totals, strict=True)))
     tables = [
-        TableCount(name, sums[name], db.execute(_count_query(graph.table(name))).scalar_one())
+        table_impact(name, sums[name], db.execute(_count_query(graph.table(name))).scalar_one())
         for name in dict.fromkeys((graph.root.table, *children))
     ]
     holds = [

@@ -6,7 +6,7 @@ import re
 import sqlite3
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Final
 from urllib.parse import quote
@@ -218,13 +218,6 @@ class SweptDatabase:
         with self.read_transaction() as db:
             return is_postgres(self._url) and bool(db.execute(statement("end_stalled_writes"), limit).all())
 
-    def alter_schema(self, alter: Callable[[Connection], object]) -> None:
-        """Call ``alter`` in a transaction that changes the definition of live tables.
-
-        It retries with a short lock timeout, because other queries on a table queue behind waiting DDL.
-        """
-        self.write_with_retries(alter)
-
     def write_with_retries[T](
         self,
         write: Callable[[Connection], T],
@@ -232,7 +225,10 @@ class SweptDatabase:
         statement_ms: int = LONG_LOCK_TIMEOUT_MS,
         idle_ms: int = IDLE_TIMEOUT_MS,
     ) -> T:
-        """Call ``write`` in a transaction that rolls back and starts again, rather than wait for long with locks."""
+        """Call ``write`` in a transaction that rolls back and starts again, rather than wait for long with locks.
+
+        Use it for changes to the definition of live tables, because other queries on a table queue behind waiting DDL.
+        """
         deadline = time.monotonic() + LONG_LOCK_TIMEOUT_MS / 1000
         while True:
             try:
@@ -368,6 +364,13 @@ class SweptDatabases:
                 self._targets_by_url[url] = SweptDatabase(url, self.ledger_url())
             return self._targets_by_url[url]
 
+    def group(self, policies: Iterable[RetentionPolicy]) -> dict[SweptDatabase, list[RetentionPolicy]]:
+        """Return the policies by their database."""
+        groups: dict[SweptDatabase, list[RetentionPolicy]] = {}
+        for policy in policies:
+            groups.setdefault(self.for_policy(policy), []).append(policy)
+        return groups
+
     def close(self) -> None:
         """Close all connections. They reopen on the next use."""
         fork.check()
@@ -486,10 +489,8 @@ def describe_violation(exc: sa.exc.DBAPIError) -> str | None:
     sqlstate = get_sqlstate(exc) or ""
     if sqlstate[:2] != "23":
         return None
-    table, constraint = (
-        driver_error.diag.table_name or "a table",
-        driver_error.diag.constraint_name or driver_error.sqlstate,
-    )
+    table = driver_error.diag.table_name or "a table"
+    constraint = driver_error.diag.constraint_name or driver_error.sqlstate
     return f"{table} {'references an expired row' if sqlstate == '23503' else 'rejects the change'} ({constraint})"
 
 

@@ -34,11 +34,8 @@ def collect_messages(db: Connection) -> Iterator[list[str]]:
 
 def check_backups(targets: SweptDatabases, policies: Iterable[RetentionPolicy]) -> Iterator[PolicyFinding]:
     """Warn about the roles that can dump everything except redrive's tables, under each database's first policy."""
-    first_policies: dict[SweptDatabase, str] = {}
-    for policy in policies:
-        first_policies.setdefault(targets.for_policy(policy), policy.name)
-    for target, name in first_policies.items():
-        yield from (PolicyFinding(name, False, *problem) for problem in find_locked_out_roles(target))
+    for target, (first_policy, *_) in targets.group(policies).items():
+        yield from (PolicyFinding(first_policy.name, False, *problem) for problem in find_locked_out_roles(target))
 
 
 def find_locked_out_roles(target: SweptDatabase) -> list[backups.BackupProblem]:

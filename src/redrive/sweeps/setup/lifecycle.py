@@ -11,6 +11,7 @@ from redrive.process.dry_run import describe_change
 from redrive.sweeps.archives.archive_access import protect_archive
 from redrive.sweeps.archives.archive_migration import migrate_next
 from redrive.sweeps.archives.sample_migration import migrate_samples
+from redrive.sweeps.catalog.policy_records import blank_policy
 from redrive.sweeps.database.tables import dialect_of, statement
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.selection.target import SweptDatabase, SweptDatabaseError, SweptDatabases
@@ -35,8 +36,7 @@ class Lifecycle:
     ) -> None:
         """Group the cleanup policies by database. ``database``, a URL or ``env:NAME``, selects only that database."""
         self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {target: [] for target in also}
-        for policy in policies:
-            self._databases.setdefault(targets.for_policy(policy), []).append(policy)
+        self._databases |= targets.group(policies)
         self._targets = targets
         self._database = database
         if database is not None:
@@ -68,7 +68,7 @@ class Lifecycle:
                     retired = installation.plan_install(db, policies, forget).retired
                 if retired:
                     audit(retired)
-            target.alter_schema(partial(install, target, policies))
+            target.write_with_retries(partial(install, target, policies))
             if changes[target].statements:  # a role that dumps everything but the ledger may need the new tables
                 messages[target] += map("; ".join, backups.find_locked_out_roles(target))
             _log_effects(changes[target], messages[target])
@@ -111,7 +111,7 @@ class Lifecycle:
             return False
         audit()
         for target, policies in self._selected_targets(or_default=True):
-            target.alter_schema(partial(uninstall, policies))
+            target.write_with_retries(partial(uninstall, policies))
         return True
 
     def uninstall_sql(self, *, force: bool) -> str:
@@ -120,7 +120,7 @@ class Lifecycle:
 
     def _default_target(self) -> SweptDatabase:
         """Return the explicitly selected database, or else the ledger's. The blank policy only carries that choice."""
-        return self._targets.for_policy(RetentionPolicy("", "", None, "", 0, None, database=self._database))
+        return self._targets.for_policy(blank_policy("", database=self._database))
 
     def _selected_targets(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:
         return list(self._databases.items()) or ([(self._default_target(), [])] if or_default else [])

@@ -4,6 +4,7 @@ import secrets
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 import sqlalchemy as sa
@@ -20,9 +21,9 @@ from redrive.sweeps.deletion.removal import removal_statements, remove
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import Scope
 from redrive.sweeps.restores.restore_rehearsal import rehearse_restore
-from redrive.sweeps.selection.custom_partitions import CHUNK_SIZE
 from redrive.sweeps.selection.locks import ChildrenChanged
 from redrive.sweeps.selection.rows import Rows
+from redrive.sweeps.selection.survey import tenant_scopes
 from redrive.sweeps.selection.target import SweptDatabase, is_lock_conflict
 
 SAMPLE_TENANTS: Final = 3
@@ -71,15 +72,9 @@ def rehearse_policy(
 
 def _sample_scopes(db: Connection, rows: Rows, cutoff_at: int) -> list[Scope]:
     """Return the first tenants that have a removable row."""
-    scopes, last_tenant = [], None
-    while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK_SIZE)).all():
-        for last_tenant, has_expired, _ in tenants:
-            scope = Scope(last_tenant, cutoff_at)
-            if has_expired and db.execute(*rows.next_positions_query(scope, limit=1)).first():
-                scopes.append(scope)
-                if len(scopes) == SAMPLE_TENANTS:
-                    return scopes
-    return scopes
+    expired = tenant_scopes(db, rows, cutoff_at)
+    removable = (scope for scope in expired if db.execute(*rows.next_positions_query(scope, limit=1)).first())
+    return list(islice(removable, SAMPLE_TENANTS))
 
 
 class _SampleTrial:
