@@ -312,6 +312,9 @@ def test_resumed_sweep_applies_the_corrected_period_to_workers_that_ignore_withd
         assert corrected.sweeps.restore(sweep, reason="wrong period").stopped_partitions == 1
         with pytest.raises(Conflict):
             outdated.sweeps.resume(sweep)
+        with pytest.raises(InvalidInput):
+            corrected.sweeps.resume(sweep, reason=" ")
+        assert corrected.sweeps.show(sweep).ended_at is not None
 
         assert corrected.sweeps.resume(sweep).ended_at is None
         run_batch(outdated, sweep, "acme", 10)
