@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
-from redrive.access.request import REQUIRED
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role, require_permission
 from redrive.domain.internal import NO_OWNER
@@ -241,7 +240,9 @@ def operation[**P, R](
             _refuse_text_switches(method, arguments)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
-            given = {name for name, value in arguments.items() if value is not defaults.get(name, REQUIRED)}
+            given = {
+                name for name, value in arguments.items() if value is not defaults.get(name, inspect.Parameter.empty)
+            }
             if "reason" in given:
                 check_reason(arguments["reason"])
             if "actor" in given and changes:
