@@ -60,18 +60,32 @@ const PRISMA_8 = "fromPrisma8(db), the manual's recipe"
 
 interface Prisma<Tx = never> {
   $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
-  $transaction?(run: Run<Tx>, limits?: { timeout?: number; maxWait?: number }): PromiseLike<unknown>
+  $transaction?(run: (tx: Tx) => Promise<unknown>, limits?: { timeout?: number; maxWait?: number }): PromiseLike<unknown>
 }
 
 /** Adapt a Prisma client or interactive transaction. `once` needs `poolSize`. */
 export function fromPrisma<Tx extends Pick<Prisma, '$queryRawUnsafe'>>(prisma: Prisma<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
   if (neededAdapter(prisma) === PRISMA_8) throw new TypeError(`For Prisma 8, use ${PRISMA_8}. See docs/reference/node.md#prisma-8`)
-  const transaction = prisma.$transaction?.bind(prisma)
+  const transaction = '$connect' in prisma ? prisma.$transaction?.bind(prisma) : undefined // A transaction has no $connect.
   return adapt<Prisma<Tx>, Tx>(prisma, {
     query: (db, text, values) => db.$queryRawUnsafe(text, ...values) as PromiseLike<Rows>,
-    transaction: transaction && ((run) => transaction(run, PRISMA_LIMITS)),
+    transaction: transaction && ((run) => transaction((tx) => run(guardPrisma(tx)), PRISMA_LIMITS)),
     ...options,
   })
+}
+
+// Prisma runs tx.$transaction([...]) on another connection, where it commits by itself or waits for the job's locks.
+// The callback form is a savepoint, so the array's queries run in order inside one.
+function guardPrisma<Tx extends Prisma<Tx>>(tx: Tx): Tx {
+  function $transaction(work: ((nested: Tx) => unknown) | unknown[], limits?: object): unknown {
+    return tx.$transaction?.(async (nested) => {
+      if (typeof work === 'function') return await work(guardPrisma(nested))
+      const results = []
+      for (const query of work) results.push(await query)
+      return results
+    }, limits)
+  }
+  return new Proxy(tx, { get: (target, name): unknown => (name === '$transaction' && name in target ? $transaction : Reflect.get(target, name)) })
 }
 
 interface DrizzleQueries<Query> {

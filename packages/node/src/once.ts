@@ -2,7 +2,7 @@ import { neededAdapter } from './adapters.js'
 import { type Connection, type Pool, queryRow, quoteIdentifier, transactionsOf } from './database.js'
 import { awaitAll, type Job, ONCE_FUNCTION, runningJobs } from './job.js'
 import { AlreadyRunningError, PermanentError } from './outcome.js'
-import { withinShare } from './pool-share.js'
+import { STEPS_ADVICE, withinShare } from './pool-share.js'
 
 // The lock and the setting end with the transaction, so both are safe behind a transaction pooler.
 // The result identifies the table, whichever pool reaches it.
@@ -83,8 +83,7 @@ async function hasEndedTransaction(job: Job, db: Connection): Promise<boolean> {
 }
 
 function repeatedCallError({ type }: Job): PermanentError {
-  const problem = `${type} called once() again with the same ID, so that call cannot run`
-  return new PermanentError(problem + '. Give each later call its own ID, as in { ...job, id: `${job.id}:2` }')
+  return new PermanentError(`${type} called once() again with the same ID, so that call cannot run. ${STEPS_ADVICE}`)
 }
 
 function endedTransactionError({ type }: Job, options?: ErrorOptions): PermanentError {

@@ -1,10 +1,14 @@
 // Limits jobs to half of a pool, so that the application, and jobs that need a second connection, always get one.
 
-import { DelayedError } from './outcome.js'
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { DelayedError, PermanentError } from './outcome.js'
 
 export const DEFAULT_POOL_SIZE = 10 // The default of both drivers.
 const MAX_WAIT_MS = 5000 // Waiting uses the request's timeout, which is 30 seconds by default.
 const DELAY_MS = 1000
+
+export const STEPS_ADVICE =
+  'Call the steps in turn from a plain function, each with its own ID: await first(job); await second({ ...job, id: `${job.id}:2` })'
 
 /** A pool's identity, and its maximum number of connections. */
 export interface SizedPool {
@@ -18,6 +22,8 @@ interface Share {
   running: string[]
   /** The function that starts each waiting job, and the job's type, oldest first. */
   waiting: Map<() => void, string>
+  /** The job whose code is calling. Code that a job has started can outlive it. */
+  caller: AsyncLocalStorage<{ isRunning: boolean }>
 }
 
 // A bundler can load several copies of this module for one pool.
@@ -32,12 +38,18 @@ export async function withinShare(
   run: () => Promise<void>,
 ): Promise<void> {
   const share = shareOf(pool)
+  // A nested call would wait for a turn that its own caller may hold.
+  if (share.caller.getStore()?.isRunning) {
+    throw new PermanentError(`${type} called once() inside another once() on the same pool. ${STEPS_ADVICE}`)
+  }
+  const job = { isRunning: true }
   const mustWait = !tryAcquire(share, type)
   if (mustWait) await waitForTurn(share, type)
   try {
     if (mustWait && hasSenderLeft()) throw new DelayedError(DELAY_MS)
-    await run()
+    await share.caller.run(job, run)
   } finally {
+    job.isRunning = false
     share.running.splice(share.running.indexOf(type), 1)
     for (const [start, waitingType] of share.waiting) {
       if (tryAcquire(share, waitingType)) start()
@@ -62,7 +74,7 @@ function shareOf({ pool, poolSize }: SizedPool): Share {
         { code: 'REDRIVE_POOL_OF_ONE' },
       )
     }
-    share = { size: Math.max(1, Math.floor(poolSize / 2)), running: [], waiting: new Map() }
+    share = { size: Math.max(1, Math.floor(poolSize / 2)), running: [], waiting: new Map(), caller: new AsyncLocalStorage() }
     shares.set(pool, share)
   }
   return share

@@ -2,7 +2,7 @@ import { type Connection, queryRow, quoteIdentifier } from './database.js'
 import { encodeJson } from './json.js'
 
 /** An idempotency key, such as `['receipt', 1001]`. `1001` and `'1001'` are the same key. */
-export type Key = string | number | boolean | readonly Key[]
+export type Key = string | number | bigint | boolean | readonly Key[]
 
 // The Temporal types are structural, so that a project compiles without TypeScript's declarations for them.
 
@@ -162,6 +162,7 @@ export class Publisher<Events = Record<string, unknown>> {
     } = options
     const [unknownOption] = Object.keys(others)
     if (unknownOption) throw new TypeError(`publish has no option "${unknownOption}"`)
+    if (channels != null && !Array.isArray(channels)) throw new TypeError("channels must be an array, such as ['project-1']")
     const content = typeof data === 'string' && contentType && !JSON_TYPE.test(contentType) ? Buffer.from(data) : data
     return {
       event_type: type,
@@ -188,8 +189,9 @@ export class Publisher<Events = Record<string, unknown>> {
 
   private async callPublish(db: Connection, name: string, args: object, types: string[]): Promise<[Publication, ...Publication[]]> {
     const { call, values } = this.functionCall(name, args)
+    // warning() reads the events, which conflicts with other publishes at SERIALIZABLE.
     const row = `json_build_object('eventId', event_id, 'decided', decided, 'deliveries', deliveries, 'roomIn', room_in,
-      'warning', ${this.schema}.warning(event_id))`
+      'warning', CASE WHEN cardinality(deliveries) = 0 THEN ${this.schema}.warning(event_id) END)`
     const statement = `SELECT json_agg(${row} ORDER BY ordinality) AS rows FROM ${call} WITH ORDINALITY`
     const { rows } = (await queryRow(db, statement, values)) as { rows: PublishRow[] }
     const unpublished = rows.flatMap(({ decided }, index) => (decided === 'created' || decided === 'duplicate' ? [] : [index]))
@@ -268,6 +270,6 @@ function requireKey(key: unknown): Key {
   if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) {
     throw new TypeError(`key ${JSON.stringify(key)} has half of a surrogate pair. Cut the string between characters`)
   }
-  if (typeof key === 'string' || typeof key === 'boolean' || Number.isSafeInteger(key)) return key as Key
-  throw new TypeError(`key must consist of strings, safe integers and booleans, not ${String(key)} (${typeof key})`)
+  if (['string', 'boolean', 'bigint'].includes(typeof key) || Number.isSafeInteger(key)) return key as Key
+  throw new TypeError(`key must consist of strings, safe integers, bigints and booleans, not ${String(key)} (${typeof key})`)
 }

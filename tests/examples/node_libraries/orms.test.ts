@@ -119,6 +119,11 @@ function testLibrary<Tx extends object>(
       }
     })
 
+    test('a nested once on the same pool is refused', async () => {
+      const step = once(pool(), () => {})
+      await assert.rejects(once(pool(), () => step(newJob()))(newJob()), { name: 'PermanentError', message: /same pool/ })
+    })
+
     test('a swallowed SQL error fails the job', async () => {
       const job = newJob()
       await assert.rejects(once(pool(), (_, tx) => jobs.publish(adapt(tx), 'bad type', null, newKey()).catch(() => {}))(job))
@@ -251,6 +256,7 @@ describe('ORMs', { timeout: 300_000 }, () => {
     for (const options of [{}, { poolSize: 10 }]) {
       await check(fromDrizzle(drizzlePg(client), drizzleSql, options))
       await check(fromTypeOrm(runner.manager, options))
+      await prisma.$transaction((tx) => check(fromPrisma(tx, options)), { timeout: 120_000, maxWait: 120_000 })
       await drizzle.transaction((tx) => check(fromDrizzle(tx, drizzleSql, options)))
       await drizzleJs.transaction((tx) => check(fromDrizzle(tx, drizzleSql, options)))
     }
@@ -284,9 +290,35 @@ describe('ORMs', { timeout: 300_000 }, () => {
     assert.deepEqual(names, ['P2002', 'P2025', '23514'].map((code) => `PrismaClientKnownRequestError.${code}`))
   })
 
+  test("Prisma's array transactions stay in the job's transaction, at any depth", async () => {
+    for (const client of [prisma, prisma.$extends({}) as unknown as typeof prisma]) {
+      const [job, key] = [newJob(), newKey()]
+      const data = { id: job.data }
+      const run = (last: () => unknown) =>
+        once(fromPrisma(client, { poolSize: 4 }), async (_, tx) => {
+          const results = await tx.$transaction([tx.order.create({ data }), tx.order.count({ where: data })])
+          assert.deepEqual(results, [{ ...data, receipt: null }, 1])
+          await assert.rejects(tx.$transaction([tx.order.create({ data }), tx.$executeRaw`SELECT 1 / 0`]))
+          await tx.$transaction(async (nested) => {
+            await nested.$transaction([nested.order.create({ data })])
+            assert.equal((await jobs.publish(fromPrisma(nested), 'job', null, key)).decided, 'created')
+          })
+          last()
+        })(job)
+      await assert.rejects(run(() => assert.fail('undo')), /undo/)
+      assert.equal(await count(job.data), 0)
+      await run(() => {})
+      assert.equal(await count(job.data), 2)
+    }
+  })
+
   test("a job outlasts Prisma's transaction timeout", async () => {
     const job = newJob()
-    await once(fromPrisma(prisma, { poolSize: 4 }), (_, tx) => sleep(5200).then(() => tx.order.create({ data: { id: job.data } })))(job)
+    await once(fromPrisma(prisma, { poolSize: 4 }), async (_, tx) => {
+      await tx.$transaction([tx.order.count()])
+      await sleep(5200)
+      await tx.order.create({ data: { id: job.data } })
+    })(job)
     assert.equal(await count(job.data), 1)
   })
 

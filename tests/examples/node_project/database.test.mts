@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomUUID } from 'node:crypto'
 import { once as nextEvent } from 'node:events'
 import { createServer } from 'node:http'
@@ -88,6 +89,18 @@ for (const [name, pool] of Object.entries(pools)) {
       await assert.rejects(elsewhere.publish(pool, 'job', {}, newKey()), { code: 'RD002' })
     })
 
+    test('a bigint in a key equals its text', async () => {
+      const { tenant, key } = newKey()
+      for (const id of [5n, 2n ** 63n - 1n]) {
+        assert.equal((await jobs.publish(pool, 'job', {}, { tenant, key: [key, id] })).decided, 'created')
+        assert.equal((await jobs.publish(pool, 'job', {}, { tenant, key: [key, String(id)] })).decided, 'duplicate')
+      }
+    })
+
+    test('channels must be an array', async () => {
+      await assert.rejects(jobs.publish(pool, 'job', {}, { ...newKey(), channels: 'a' as never }), { name: 'TypeError', message: /^channels/ })
+    })
+
     test('a time of another type is refused, and the error names its option', async () => {
       const times = ['2030-01-01T00:00Z', 1e12, new Date(NaN), Temporal.PlainDateTime.from('2030-01-01')]
       const wrong = { at: times, occurredAt: times, delay: [5000n, NaN, new Date()], debounce: [5000n], maxWait: [{ seconds: 5 }] }
@@ -133,7 +146,7 @@ for (const [name, pool] of Object.entries(pools)) {
 
     test('a running duplicate is refused, and a finished one is skipped', async () => {
       const job = newJob()
-      const otherInstance = deduplicated(write)
+      const otherInstance = AsyncLocalStorage.bind(deduplicated(write))
       const run = deduplicated(async (_, db) => {
         await write(job, db)
         await assert.rejects(otherInstance(job), DelayedError)
@@ -173,10 +186,19 @@ for (const [name, pool] of Object.entries(pools)) {
       }
     })
 
-    test('a nested call needs its own ID', async () => {
-      for (const [suffix, expected] of [['', [422, 0]], [':2', [204, 1]]] as const) {
+    test('code that outlives its job may call once', async () => {
+      const [next, finished] = [newJob(), deferred()]
+      let later: Promise<void> | undefined
+      await deduplicated(() => void (later = finished.promise.then(() => deduplicated(write)(next))))(newJob())
+      finished.resolve()
+      await later
+      assert.equal(await effects(next), 1)
+    })
+
+    test('a nested call needs its own ID and another pool', async () => {
+      for (const [innerPool, suffix, expected] of [[admin, '', [422, 0]], [pool, ':2', [422, 0]], [admin, ':2', [204, 1]]] as const) {
         const job = newJob()
-        const inner = deduplicated((_, db) => write(job, db))
+        const inner = once<unknown, Connection>(innerPool, (_, db) => write(job, db))
         const outer = deduplicated((received) => inner({ ...received, id: received.id + suffix }))
         const { fetch } = createHandler({ secret, jobs: { job: outer }, onError() {} })
         assert.deepEqual([(await fetch(signed('http://127.0.0.1/', job.id, null))).status, await effects(job)], expected)
@@ -493,6 +515,18 @@ test('shared references are refused before they are expanded, unless they fit', 
 test('a delay without a unit is refused', async () => {
   for (const delay of ['5000', ' 1.5 ', '5:00', '']) {
     await assert.rejects(jobs.publish(admin, 'job', {}, { ...newKey(), delay }), TypeError)
+  }
+})
+
+test('publishes with recipients do not conflict at SERIALIZABLE', async () => {
+  await jobs.publish(admin, 'job', {}, newKey())
+  const clients = [await admin.connect(), await admin.connect()]
+  try {
+    for (const client of clients) await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
+    for (const client of [...clients, ...clients]) await jobs.publish(client, 'job', {}, newKey())
+    for (const client of clients) assert.equal((await client.query('COMMIT')).command, 'COMMIT')
+  } finally {
+    for (const client of clients) client.release(true)
   }
 })
 
