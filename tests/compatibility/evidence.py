@@ -73,7 +73,8 @@ def read(app: Redrive) -> dict[str, Any]:
         ]
         snapshot["tenant schedules"] = [schedule.as_dict() for schedule in app.tenant_schedules.list().items]
         snapshot["endpoints"] = [
-            {**endpoint.as_dict(), "rotation_overlaps": None}  # depends on the formats that the process declares
+            # These two depend on the formats that the process declares.
+            {**endpoint.as_dict(), "rotation_overlaps": None, "single_signature_headers": None}
             for tenant in sorted({destination.tenant for destination in app.destinations.list()})
             if tenant  # an internal destination has none
             for endpoint in app.endpoints(tenant).list()

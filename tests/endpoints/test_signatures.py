@@ -324,10 +324,16 @@ def test_function_cannot_reuse_a_name(saas):
 
 @on_sqlite
 @pytest.mark.parametrize(
-    ("signatures", "overlaps"), [(["standard", "stripe"], True), (["standard", "github"], False), (["github"], False)]
+    ("signatures", "overlaps"), [(["standard", "stripe"], True), (["standard", "github"], True), (["github"], False)]
 )
-def test_overlap_is_promised_only_if_every_format_carries_two_signatures(saas, signatures, overlaps):
+def test_overlap_is_promised_only_if_a_format_carries_two_signatures(saas, signatures, overlaps):
     assert saas.acme.create(saas.hooks.url("/"), signatures=signatures).rotation_overlaps is overlaps
+
+
+@on_sqlite
+def test_error_names_the_format_that_refuses_an_imported_secret(saas):
+    with pytest.raises(InvalidInput, match="format standard"):
+        saas.acme.create(saas.hooks.url("/"), secret="whsec_" + "a" * 22, signatures=["github", "standard"])
 
 
 @pytest.mark.slow

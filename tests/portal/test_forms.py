@@ -132,6 +132,13 @@ def test_second_rotation_warns_that_it_shortens_the_first_overlap(shop, visitor)
     assert shop.acme.get(endpoint).previous_secret_expires_at < first.previous_secret_expires_at
 
 
+def test_rotation_with_mixed_formats_offers_an_overlap_and_names_the_header_without_one(shop, visitor):
+    endpoint = shop.acme.create(shop.hooks.url("/a"), signatures=["github", "standard"])
+    page = visitor.get(f"/endpoints/{endpoint.id}/rotate").text
+    assert 'name="overlap" value="24h" checked' in page
+    assert "<code>x-hub-signature-256</code> header switches" in page.lower()
+
+
 def test_pages_say_why_there_is_no_response_to_show(shop, visitor):
     names = ("disabled", "silent", "working")
     disabled, silent, working = (shop.acme.create(shop.hooks.url(f"/{name}")) for name in names)

@@ -99,8 +99,8 @@ def read_secret(raw: object, signatures: Iterable[str], schemes: Mapping[str, Sc
             param="secret",
             hint="omit it to generate one",
         )
-    with errors_at(param="secret"):
-        for name in signatures:
+    for name in signatures:
+        with errors_at(f"the signature format {name} cannot use this secret", param="secret"):
             if name == STANDARD:
                 Signer([secret], text_keys=True)
             elif isinstance(scheme := schemes.get(name), SignatureFormat):

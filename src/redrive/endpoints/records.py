@@ -113,7 +113,9 @@ class Endpoint(Record):
     """``manual``, ``failing``, ``gone`` (it responded with 410) or ``staff``, which a customer cannot reverse."""
     disabled_at: int | None
     rotation_overlaps: bool
-    """Whether the previous secret can keep signing after a rotation. Some formats carry only one signature."""
+    """Whether the previous secret can keep signing after a rotation, in any of the formats."""
+    single_signature_headers: tuple[str, ...]
+    """The signature headers that switch to a new secret immediately."""
     previous_secret_expires_at: int | None
     """Time at which the previous secret stops signing, during a rotation."""
     created_at: int

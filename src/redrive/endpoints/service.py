@@ -361,7 +361,7 @@ class Endpoints(EndpointDeliveries):
         def edit(tx: Tx, now: int, current: StoredEndpoint, secrets: StoredSecrets) -> StoredEndpoint:
             schemes = self._config.signing.schemes
             inputs.read_secret(new_secret, current.settings.signatures, schemes)
-            until = now + overlap_us if any(current.overlap_support(schemes)) else now
+            until = now + overlap_us if current.record(now, schemes).rotation_overlaps else now
             expiring = current.settings._expiring_secrets(now, until)[: MAX_SECRETS - 1]
             usable = [old for old in expiring if (old.until or 0) > now and secrets.is_readable(old.ref)]
             signing_secrets = (SigningSecret(secrets.add(tx, new_secret)), *usable)

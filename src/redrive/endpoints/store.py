@@ -111,14 +111,11 @@ class StoredEndpoint(NamedTuple):
         """Return whether the endpoint subscribes to an event type that the stored catalog allows."""
         return self.subscribes_to(event_type) and catalog_allows(self.catalog, event_type)
 
-    def overlap_support(self, schemes: Mapping[str, Scheme]) -> list[bool]:
-        """Return, for each of its signature schemes, whether it can carry the signatures of two secrets."""
-        used = [schemes.get(name) for name in self.settings.signatures]
-        return [not isinstance(scheme, SignatureFormat) or scheme.separator is not None for scheme in used]
-
     def record(self, now: int, schemes: Mapping[str, Scheme], secret: str | None = None) -> Endpoint:
         """Return the endpoint as the customer sees it."""
         expiries = [until for old_secret in self.settings.secrets if (until := old_secret.until or 0) > now]
+        used = [schemes.get(name) for name in self.settings.signatures]
+        single = [scheme.header for scheme in used if isinstance(scheme, SignatureFormat) and scheme.separator is None]
         return Endpoint(
             id=self.id,
             tenant=self.row.tenant,
@@ -132,7 +129,8 @@ class StoredEndpoint(NamedTuple):
             first_failure_at=self.failing_since,
             disabled_reason=self.disabled_reason,
             disabled_at=self.row.disabled_at,
-            rotation_overlaps=all(self.overlap_support(schemes)),
+            rotation_overlaps=len(single) < len(used),
+            single_signature_headers=tuple(single),
             previous_secret_expires_at=max(expiries, default=None),
             created_at=self.row.created_at,
             secret=secret,
