@@ -327,8 +327,8 @@ class PublishResult(NamedTuple):
     decided: AcceptResult
     deliveries: tuple[EnqueueResult, ...] = ()
     refusal: DepthLimitRejection | None = None
-    is_private: bool = False
-    """Whether a new event got no delivery because its type has been used only for jobs."""
+    withheld_as: str | None = None
+    """Why a new event got no delivery: its type is ``private`` to jobs, or ``unlisted`` in the event catalog."""
 
 
 @dataclass(slots=True)

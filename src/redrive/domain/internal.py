@@ -8,6 +8,7 @@ import shlex
 from typing import Final
 
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
+from redrive.errors import InvalidInput
 
 NO_OWNER: Final = ""
 """The stored tenant of an internal destination. No tenant can have this name."""
@@ -32,3 +33,13 @@ def destination_arguments(name: str, owner: str) -> str:
 def release_command(event_type: str) -> str:
     """Return the command that lets tenants get a private event type."""
     return f"redrive destination release-type {event_type} --reason TEXT"
+
+
+def listed_type_error(event_type: str) -> InvalidInput:
+    """Build the error for a job that would make a type of the event catalog private."""
+    return InvalidInput(
+        f"{event_type} is in the event catalog, and a job of this type would keep it from all customers",
+        param="destination",
+        hint="omit `destination` to send it to customers, or give the job another type; "
+        f"to allow both, run: {release_command(event_type)}",
+    )

@@ -32,6 +32,7 @@ from redrive.domain.values import (
 from redrive.errors import InvalidInput, PayloadInvalid
 from redrive.ledger.base import FanOutOf
 from redrive.ledger.tables.event_type_uses import is_private
+from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut
 
@@ -226,9 +227,11 @@ def fan_out_callback(fan_out: FanOut) -> FanOutOf:
 
 
 def _withhold_new_job_types(tx: Tx, events: Sequence[EventToInsert], deliveries: list[list[NewDelivery]]) -> None:
-    """Remove tenants' deliveries of the types that a job in the same call makes private."""
+    """Remove tenants' deliveries of the types that a job in the same call makes private, if it may."""
     routed = [(event, own) for event, own in zip(events, deliveries, strict=True) if own]
-    job_types = {event.event_type for event, own in routed if own[0].handler != WEBHOOK}
+    job_types = {event.event_type: event.is_listed for event, own in routed if own[0].handler != WEBHOOK}
+    for event_type, is_listed in job_types.items():
+        Subscriptions(tx).check_job_type(event_type, is_listed=is_listed)
     for event, own in routed:
         if (
             event.event_type in job_types

@@ -547,7 +547,7 @@ class Producer(SubmitMixin):
         return await self._after_write_async(publications, connection)
 
     def _report(self, request: PublishRequest, results: Sequence[PublishResult]) -> list[Publication]:
-        """Return the publications, and log each event type once if the destination that it named did not get it."""
+        """Return the publications, and log the first warning of each event type."""
         publications, warned = to_publications(request.events, results), self._unsent_types
         for event, publication in zip(request.events, publications, strict=True):
             if publication.warning and event.event_type not in warned and len(warned) < _MAX_UNSENT_WARNINGS:

@@ -72,8 +72,8 @@ class Publication:
         event_id: The event's ``evt_`` ID.
         created: False if the event had already been published.
         deliveries: One ``dlv_`` ID per destination that was subscribed when the event was first published.
-        warning: Why nobody receives a new event that names a ``destination`` or has a private type, and how to send
-            it. Otherwise None.
+        warning: Why nobody receives a new event that names a ``destination``, or has a private or unlisted type.
+            Otherwise None.
     """
 
     event_id: str
@@ -141,9 +141,14 @@ def to_publications(events: Sequence[EventToInsert], results: Sequence[PublishRe
 
 
 def _unsent_warning(event: EventToInsert, result: PublishResult) -> str | None:
-    if result.is_private and event.destination is not None:
+    if result.withheld_as == "unlisted":
+        return (
+            f"{event.event_type} was not sent, because the event catalog does not list it; if it is for customers, "
+            "add it to endpoint_template.event_types, and publish again with a new event ID"
+        )
+    if result.withheld_as == "private" and event.destination is not None:
         return f"{event.event_type} was not sent, because the type is only for jobs; {JOB_TYPE_ADVICE}"
-    if result.is_private:
+    if result.withheld_as == "private":
         return (
             f"{event.event_type} was not sent, because the type has been used only for jobs; publish it to an internal "
             f"destination with a new event ID, or if it is for customers, run: {release_command(event.event_type)}"

@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 from redrive.domain import identity
 from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
+from redrive.domain.internal import listed_type_error
 from redrive.domain.job_options import early_expiry_error
 from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
 from redrive.domain.policy import ResolvedPolicy
@@ -347,7 +348,8 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
         try:
             rows = iter(call_function(tx, sql("submit_events"), params))
         except CallRejected as rejection:
-            raise unknown_destination_error(*rejection.details) from None
+            build_error = listed_type_error if rejection.reason == "listed_type" else unknown_destination_error
+            raise build_error(*rejection.details) from None
     else:
         rows = iter(tx.rows(sql("publish"), params))
     return [[_decode_published(*row) for row in islice(rows, len(request.events))] for request in requests]
@@ -384,11 +386,11 @@ def _decode_published(
     """Convert a row of the publish statement to an event's result.
 
     ``seqs`` (comma-separated) and ``ids`` (concatenated, in hex) identify the event's deliveries. ``info`` describes a
-    rejection by a queue depth limit, or is ``private`` for an event that was kept from tenants.
+    rejection by a queue depth limit, or is the result's ``withheld_as``.
     """
     event_id, decided = bytes.fromhex(event_hex), AcceptResult(decision_text)
-    if info == "private":
-        return PublishResult(event_id, decided, is_private=True)
+    if info in ("private", "unlisted"):
+        return PublishResult(event_id, decided, withheld_as=info)
     raw_ids = bytes.fromhex(ids)
     delivery_seqs = map(int, seqs.split(",")) if seqs else ()
     deliveries = tuple(

@@ -183,26 +183,16 @@ def accept_events(
             deliveries += fan_out if due_at is None else [item._replace(available_at=due_at) for item in fan_out]
             event_seqs += [seq] * len(fan_out)
     accepted = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
-    private_types = _find_private_types(tx, [event for event, fan_out in events if not fan_out])
+    subscriptions = Subscriptions(tx)
     results = []
     for (event, fan_out), seq in zip(events, seqs, strict=True):
         if seq is None:
             results.append(_handle_existing_event(tx, now, event, path=path, producer=producer))
             continue
         own_deliveries = tuple(islice(accepted, len(fan_out)))  # they were accepted in the order of their events
-        is_private = not fan_out and (event.event_type, event.destination) in private_types
-        results.append(PublishResult(event.event_id, AcceptResult.CREATED, own_deliveries, is_private=is_private))
+        withheld_as = None if fan_out else subscriptions.withheld_as(event)
+        results.append(PublishResult(event.event_id, AcceptResult.CREATED, own_deliveries, withheld_as=withheld_as))
     return results
-
-
-def _find_private_types(tx: Tx, events: Sequence[EventToInsert]) -> set[tuple[str, str | None]]:
-    """Return the type and named destination of each event that no tenant's destination can get."""
-    distinct = {(event.event_type, event.destination) for event in events}
-    return {
-        (event_type, destination)
-        for event_type, destination in distinct
-        if Subscriptions(tx).is_only_for_jobs(event_type, is_addressed=destination is not None)
-    }
 
 
 def _accept_event_rows(

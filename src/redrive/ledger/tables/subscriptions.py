@@ -11,11 +11,13 @@
 import json
 from collections.abc import Iterable
 from functools import cache, cached_property, lru_cache, partial
+from typing import Literal
 
+from redrive.domain.delivery import EventToInsert
 from redrive.domain.event_filter import filter_matches
-from redrive.domain.internal import OWN_EVENT_PREFIX
+from redrive.domain.internal import OWN_EVENT_PREFIX, listed_type_error
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.destinations import DestinationRow, filters_of, is_endpoint
+from redrive.ledger.tables.destinations import DestinationRow, filters_of, is_endpoint, list_destinations
 from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 
@@ -43,6 +45,30 @@ class Subscriptions:
     def is_only_for_jobs(self, event_type: str, *, is_addressed: bool) -> bool:
         """Return whether no tenant's destination can get an event, because it has a job type or a private type."""
         return self.is_job_type(event_type) or self._is_private(event_type, is_addressed=is_addressed)
+
+    def check_job_type(self, event_type: str, *, is_listed: bool | None) -> None:
+        """Refuse a job that would make a type of the catalog private. ``is_listed`` overrides the stored catalog."""
+        if (
+            (event_type in self._catalog if is_listed is None else is_listed)
+            and not self.is_only_for_jobs(event_type, is_addressed=False)
+            and self._is_private(event_type, has_new_job=True)
+        ):
+            raise listed_type_error(event_type)
+
+    def withheld_as(self, event: EventToInsert) -> Literal["private", "unlisted"] | None:
+        """Return the kind of an event's type, if that explains why the event has no delivery."""
+        event_type, is_addressed = event.event_type, event.destination is not None
+        if self.is_only_for_jobs(event_type, is_addressed=is_addressed):
+            return "private"
+        if catalog_allows(self._catalog, event_type) if event.is_listed is None else event.is_listed:
+            return None
+        has_subscriber = any(
+            event.destination in (None, row.destination_id)
+            and is_endpoint(self._tx, row.destination_id)
+            and self.accepts(row, event_type, is_addressed=is_addressed, is_listed=True)
+            for row in list_destinations(self._tx, event.tenant)
+        )
+        return "unlisted" if has_subscriber else None
 
     def accepts(
         self, destination: DestinationRow, event_type: str, *, is_addressed: bool, is_listed: bool | None = None

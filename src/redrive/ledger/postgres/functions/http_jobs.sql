@@ -15,8 +15,7 @@ BEGIN
   IF num_nonnulls(nullif({schema}.bare(priority), 'null'), if_pending, debounce, max_wait) = 0 THEN
     RETURN head;
   ELSIF NOT EXISTS (SELECT FROM {schema}.destination d WHERE d.destination_id = head::json ->> 'target' AND d.tenant = '') THEN
-    PERFORM {schema}.bad_input(place || 'priority, if_pending and debounce apply only to jobs',
-                               'pass the name of your service as destination');
+    PERFORM {schema}.bad_input(place || 'priority, if_pending and debounce apply only to jobs that name their service as destination');
   END IF;
   options := jsonb_build_object('priority', {schema}.priority_of(priority, place));
   IF debounce IS NOT NULL THEN

@@ -3,8 +3,8 @@
 -- Insert events, with one delivery for each recipient, by the rules of tables/subscriptions.py. A duplicate
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
 -- event to one destination, and due or delay postpones it. A job can have a priority, and one that replaces another
--- inherits its deadline, max_attempts and hold. With explain, info is 'private' for an event of a private
--- type that got no delivery. The other parameters are as in accept.
+-- inherits its deadline, max_attempts and hold. With explain, info is the withheld_as of explain_no_delivery
+-- for an event that got no delivery. The other parameters are as in accept.
 --
 -- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
 -- rows from a CTE even when the batch has hundreds of events.
@@ -36,7 +36,7 @@ DECLARE
   private  text[];                         -- the types that tenants must not get by subscription
   private_addressed text[];                -- and those that they must not get even if an event names their destination
   unlisted text[];                         -- the types that customers' endpoints must not get
-  withheld bigint[];                       -- with explain, seqs of the unsent events whose types are only for jobs
+  withheld jsonb := '{}';                  -- with explain, the info of each withheld event, by its seq
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
   made_seqs   bigint[];
@@ -47,17 +47,20 @@ BEGIN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
   END IF;
   FOR of_type IN
-    SELECT h.type, array_remove(array_agg(h.target), NULL) AS targets, bool_and(h.is_listed) AS is_listed
-    FROM json_to_recordset(heads::json) AS h (type text, target text, is_listed boolean) GROUP BY h.type
+    SELECT h.type, array_remove(array_agg(h.target), NULL) AS targets, bool_and(h.is_listed) AS is_listed,
+           bool_and(h.explain) AS explain
+    FROM json_to_recordset(heads::json) AS h (type text, target text, is_listed boolean, explain boolean) GROUP BY h.type
   LOOP
-    IF NOT coalesce(of_type.is_listed, {schema}.catalog_allows(of_type.type)) THEN
-      unlisted := unlisted || of_type.type;
-    END IF;
     has_new_job := false;
     has_target := has_target OR of_type.targets <> '{}';
-    IF n > 1 AND of_type.targets <> '{}' THEN  -- a job protects the other events of its call
+    IF of_type.targets <> '{}' THEN  -- a job protects the other events of its call
       has_new_job := EXISTS (SELECT FROM {schema}.destination d
                              WHERE d.tenant = '' AND d.destination_id = ANY (of_type.targets) AND strpos(d.name, '~') = 0);
+    END IF;
+    IF NOT coalesce(of_type.is_listed, {schema}.catalog_allows(of_type.type)) THEN
+      unlisted := unlisted || of_type.type;
+    ELSIF has_new_job THEN
+      PERFORM {schema}.check_job_type(of_type.type, of_type.is_listed, of_type.explain);
     END IF;
     IF {schema}.is_private_type(of_type.type, false, has_new_job) THEN
       private := private || of_type.type;
@@ -237,27 +240,25 @@ BEGIN
   IF flagged > 0 THEN
     PERFORM {schema}.count_rejections('over_ceiling', flagged);
   END IF;
-  IF (private IS NOT NULL OR has_target) AND fresh IS DISTINCT FROM made_events THEN
+  IF (private IS NOT NULL OR unlisted IS NOT NULL OR has_target) AND fresh IS DISTINCT FROM made_events THEN
     FOR unsent IN
-      SELECT u.seqs, x.message, x.hint, {schema}.is_only_for_jobs(u.type, u.target IS NOT NULL) AS is_withheld
-      FROM (SELECT h.type, h.target, array_agg(h.seq) AS seqs
-            FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, target text)) h (seq, type, target)
-            WHERE (h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))) IS TRUE
-            GROUP BY h.type, h.target) u,
-           LATERAL {schema}.explain_unsent(u.type, u.target) x
-      WHERE x.message IS NOT NULL
+      SELECT array_agg(h.seq) AS seqs, x.withheld_as, x.message, x.hint
+      FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text, tenant text, target text))
+           h (seq, type, tenant, target),
+           LATERAL {schema}.explain_no_delivery(h.type, h.tenant, h.target, h.type = ANY (unlisted)) x
+      WHERE (h.seq IN (SELECT unnest(fresh) EXCEPT SELECT unnest(made_events))) IS TRUE AND x.message IS NOT NULL
+      GROUP BY x.withheld_as, x.message, x.hint
     LOOP
-      IF unsent.is_withheld AND heads::json -> 0 ->> 'explain' = 'true' THEN  -- the Python library logs its own warning
-        withheld := withheld || unsent.seqs;
-      ELSIF unsent.is_withheld OR path = 'sql' THEN
+      IF unsent.withheld_as IS NOT NULL AND heads::json -> 0 ->> 'explain' = 'true' THEN  -- the library logs its own warning
+        withheld := withheld || (SELECT jsonb_object_agg(s, unsent.withheld_as) FROM unnest(unsent.seqs) s);
+      ELSIF unsent.withheld_as IS NOT NULL OR path = 'sql' THEN
         RAISE WARNING 'redrive: %', unsent.message USING HINT = unsent.hint;
       END IF;
     END LOOP;
   END IF;
   IF verdicts IS NULL THEN
     RETURN QUERY
-    SELECT u.o::int, u.seq, 'created', coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
-           CASE WHEN u.seq = ANY (withheld) THEN 'private' END
+    SELECT u.o::int, u.seq, 'created', coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'), withheld ->> u.seq::text
     FROM unnest(dealt) WITH ORDINALITY u (seq, o)
     LEFT JOIN (SELECT x.event_seq, array_agg(x.seq ORDER BY x.seq) AS seqs, array_agg(x.id ORDER BY x.seq) AS ids
                FROM unnest(made_events, made_seqs, made_ids) x (event_seq, seq, id) GROUP BY x.event_seq) m
@@ -284,7 +285,7 @@ BEGIN
          CASE WHEN u.decided <> 'conflict' AND u.call = ANY (turned) THEN 'refused'
               WHEN u.decided = 'again' THEN 'created' ELSE u.decided END,
          coalesce(m.seqs, '{}'), coalesce(m.ids, '{}'),
-         coalesce(whys[array_position(turned, u.call)], CASE WHEN u.seq = ANY (withheld) THEN 'private' END)
+         coalesce(whys[array_position(turned, u.call)], withheld ->> u.seq::text)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   LEFT JOIN (SELECT d.event_seq, array_agg(d.seq ORDER BY d.seq) AS seqs, array_agg(d.delivery_id ORDER BY d.seq) AS ids
              FROM {schema}.deliveries_of(known) d GROUP BY d.event_seq) m ON m.event_seq = u.seq
@@ -322,20 +323,48 @@ BEGIN
 END
 $$;
 
+-- The rule of Subscriptions.check_job_type in tables/subscriptions.py. With explain, the library raises its own error.
+CREATE OR REPLACE FUNCTION {schema}.check_job_type(type_name text, is_listed boolean, explain boolean) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+  -- No catalog lists '', so it is allowed only if there is none.
+  IF coalesce(is_listed, NOT {schema}.catalog_allows('')) AND NOT {schema}.is_only_for_jobs(type_name, false)
+     AND {schema}.is_private_type(type_name, false, true) THEN
+    IF explain THEN
+      PERFORM {schema}.reject_call('listed_type', json_build_array(type_name));
+    END IF;
+    PERFORM {schema}.bad_input(
+      type_name || ' is in the event catalog, and a job of this type would keep it from all customers',
+      'omit destination to send it to customers, or give the job another type; to allow both, run: '
+      || 'redrive destination release-type ' || type_name || ' --reason TEXT');
+  END IF;
+END
+$$;
+
 -- Explain why an event got no delivery, as jobs/producer/results.py does. Null if it merely has no subscriber.
-CREATE OR REPLACE FUNCTION {schema}.explain_unsent(type_name text, target text, OUT message text, OUT hint text)
+-- withheld_as is the result of Subscriptions.withheld_as in tables/subscriptions.py.
+CREATE OR REPLACE FUNCTION {schema}.explain_no_delivery(type_name text, of_tenant text, target text, is_unlisted boolean,
+                                                        OUT withheld_as text, OUT message text, OUT hint text)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-  IF target IS NULL THEN
-    IF {schema}.is_private_type(type_name, false, false) THEN
-      message := 'the type has been used only for jobs';
-      hint := 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
-              || 'redrive destination release-type ' || type_name || ' --reason TEXT';
-    END IF;
-  ELSIF {schema}.is_only_for_jobs(type_name, true) THEN
+  IF target IS NULL AND {schema}.is_private_type(type_name, false, false) THEN
+    withheld_as := 'private';
+    message := 'the type has been used only for jobs';
+    hint := 'publish it to an internal destination with a new event ID, or if it is for customers, run: '
+            || 'redrive destination release-type ' || type_name || ' --reason TEXT';
+  ELSIF target IS NOT NULL AND {schema}.is_only_for_jobs(type_name, true) THEN
+    withheld_as := 'private';
     message := 'the type is only for jobs';
     hint := 'publish again with a new event ID, either to an internal destination or with another type';
-  ELSE
+  ELSIF is_unlisted AND EXISTS (
+    SELECT FROM {schema}.destination d
+    WHERE d.tenant = of_tenant AND d.destination_id = coalesce(target, d.destination_id) AND {schema}.is_endpoint(d.destination_id)
+      AND (SELECT bool_or({schema}.filter_matches(s.filter, type_name)) FROM {schema}.subscription s
+           WHERE s.destination_id = d.destination_id) IS NOT FALSE) THEN
+    withheld_as := 'unlisted';
+    message := 'the event catalog does not list it';
+    hint := 'if it is for customers, add it to endpoint_template.event_types, and publish again with a new event ID';
+  ELSIF target IS NOT NULL THEN
     message := 'destination ' || target || ' was removed or does not subscribe to it';
     hint := 'after you subscribe it, run: redrive resend --backfill --destination ' || target || ' --event-type ' || type_name;
   END IF;
@@ -351,12 +380,14 @@ DECLARE
   id constant bytea := {schema}.from_text('evt', event_id);
 BEGIN
   RETURN (SELECT x.message || '; ' || x.hint
-          FROM {schema}.event e, LATERAL {schema}.explain_unsent(e.event_type, e.destination) x
+          FROM {schema}.event e,
+               LATERAL {schema}.explain_no_delivery(e.event_type, e.tenant, e.destination, NOT {schema}.catalog_allows(e.event_type)) x
           WHERE e.event_id = id AND e.fan_out + 0 = 0
             AND (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq) = 0);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.is_only_for_jobs, {schema}.explain_unsent, {schema}.warning TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.is_only_for_jobs, {schema}.check_job_type, {schema}.explain_no_delivery, {schema}.warning
+  TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.known_events(ids bytea)
 RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
