@@ -377,6 +377,19 @@ describe('ORMs', { timeout: 300_000 }, () => {
   })
 })
 
+// This ledger has no queue depth limit, whose check would conflict.
+test('publishes with recipients do not conflict at SERIALIZABLE', async () => {
+  await jobs.publish(admin, 'job', {}, newKey())
+  const clients = [await admin.connect(), await admin.connect()]
+  try {
+    for (const client of clients) await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
+    for (const client of [...clients, ...clients]) await jobs.publish(client, 'job', {}, newKey())
+    for (const client of clients) assert.equal((await client.query('COMMIT')).command, 'COMMIT')
+  } finally {
+    for (const client of clients) client.release(true)
+  }
+})
+
 // Prisma 8 needs Node.js 22, so this object has only the members by which its clients and transactions are recognised.
 test('Prisma 8 is referred to its recipe', async () => {
   const db = { nativeEnums: {}, query: () => assert.fail('query() takes a plan, not text') } as never

@@ -518,18 +518,6 @@ test('a delay without a unit is refused', async () => {
   }
 })
 
-test('publishes with recipients do not conflict at SERIALIZABLE', async () => {
-  await jobs.publish(admin, 'job', {}, newKey())
-  const clients = [await admin.connect(), await admin.connect()]
-  try {
-    for (const client of clients) await client.query('BEGIN ISOLATION LEVEL SERIALIZABLE')
-    for (const client of [...clients, ...clients]) await jobs.publish(client, 'job', {}, newKey())
-    for (const client of clients) assert.equal((await client.query('COMMIT')).command, 'COMMIT')
-  } finally {
-    for (const client of clients) client.release(true)
-  }
-})
-
 test('missing tenants, incomplete keys and unknown options are refused', async () => {
   const tenants = [undefined, null, ''].map((tenant) => ({ tenant }))
   const keys = [undefined, ['a', undefined], ['a', NaN], 2 ** 53, '😀'.slice(1)].map((key) => ({ key }))
