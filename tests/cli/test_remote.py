@@ -280,7 +280,11 @@ def check_sweeps(remote: RemoteCli) -> None:
     assert remote("sweep", "forecast", "notes", "-o", "json").json["partitions"] == 3
     assert "no rows" in remote("sweep", "restore", SWEEP, code=6).err
     remote("sweep", "extend", SWEEP, "--until", "2035-01-01T00:00Z", "--reason", "review", code=6)
-    assert remote("sweep", "move-tenant", "acme", "apex", "-o", "json").json["records"] == {}
+    assert remote.same("sweep", "move-tenant", "acme", "apex")["preview"]
+    assert (
+        remote("sweep", "move-tenant", "acme", "apex", "--reason", "renamed", "--yes", "-o", "json").json["records"]
+        == {}
+    )
     assert "nobody" in remote("sweep", "erase", "nobody", code=1).err
     remote("ledger", "erase-tenant", "nobody", "--missing-ok", "--reason", "closed", "--yes")
     assert remote("ledger", "erasures", "nobody", "-o", "json").json["state"] == "done"

@@ -109,7 +109,7 @@ def test_archive_is_kept_and_reported_until_it_is_upgraded(version: str, swept: 
         for action in (
             lambda: app.sweeps.run("notes"),
             lambda: app.sweeps.restore(SWEEP, reason="mistake"),
-            lambda: app.sweeps.move_tenant("acme", "apex"),
+            lambda: app.sweeps.move_tenant("acme", "apex", reason="moved"),
         ):
             with pytest.raises(ConfigError) as refusal:
                 action()

@@ -295,7 +295,11 @@ def cases(world, tenant):
         "sweeps.extend": [
             {"sweep": world.sweep, "tenant": tenant.name, "until": datetime.now(UTC) + timedelta(days=90), **REASON}
         ],
-        "sweeps.move_tenant": [{"old": tenant.name, "new": "renamed"}, {"old": "renamed", "new": tenant.name}],
+        "sweeps.move_tenant": [
+            {"old": tenant.name, "new": "renamed", **REASON},
+            {"old": "renamed", "new": tenant.name, **REASON},
+        ],
+        "sweeps.preview_move_tenant": [{"old": tenant.name, "new": "renamed"}, {"old": "renamed", "new": tenant.name}],
         "sweeps.export": [*sweep, {"sweep": world.sweep, "tenant": tenant.name}],
         "sweeps.preview_erase": [{"tenant": tenant.name}],
         "sweeps.erase": [{"tenant": tenant.name, "table": "note", "key": {"id": 1}, **REASON}],

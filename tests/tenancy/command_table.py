@@ -117,6 +117,7 @@ COMMAND_OF = {
     "sweeps.move_tenant": "sweep move-tenant",
     "sweeps.plan": "sweep plan",
     "sweeps.preview_erase": "sweep erase",
+    "sweeps.preview_move_tenant": "sweep move-tenant",
     "sweeps.preview_restore": "sweep restore",
     "sweeps.rehearse": "sweep check --rehearse",
     "sweeps.restore": "sweep restore",

@@ -86,7 +86,7 @@ COMMANDS = {
     "ledger erasures": ["", "{name}"],
     "sweep extend": ["notes:2026-08-01T02:00Z --until 2035-01-01T00:00Z --reason review"],
     "sweep restore": ["notes:2026-08-01T02:00Z", f"notes:2026-08-01T02:00Z {CONFIRM}"],
-    "sweep move-tenant": ["{name} renamed", "renamed {name}"],
+    "sweep move-tenant": ["{name} renamed", f"{{name}} renamed {CONFIRM}", f"renamed {{name}} {CONFIRM}"],
     "sweep export": ["notes:2026-08-01T02:00Z"],
     "schedule run": ["{schedule}"],
     "schedule backfill": ["{schedule} --from 2026-08-02T00:00Z --to 2026-08-02T02:00Z"],

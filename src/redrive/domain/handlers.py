@@ -16,7 +16,7 @@ CLEANUP: Final = "cleanup"
 SWEEPS: Final = frozenset({SWEEP, CLEANUP})
 """Handlers that delete rows across all tenants, regardless of the job's tenant."""
 WITHHELD: Final = "redrive.withheld"
-"""The destination of the ``after_delete`` jobs that are enqueued on hold, because other rows have their values."""
+"""The destination of the ``after_delete`` jobs that are enqueued on hold, because they may delete the wrong data."""
 ALERT: Final = "redrive.alert"
 """The handler of the jobs that send alert notices. A background duty runs them, so no worker lists it."""
 ALERT_TENANT: Final = "redrive.alerts"

@@ -535,6 +535,31 @@ class Sweeps:
     @operation(
         Role.ADMIN,
         "move tenants' archives",
+        route=post("/archives/move-tenant/preview", "preview_tenant_archive_move", idempotent_with="old"),
+        changes=False,
+    )
+    @translate_errors()
+    def preview_move_tenant(
+        self,
+        old: str | int | UUID,
+        new: str | int | UUID,
+        *,
+        policies: tuple[str, ...] | None = None,
+        actor: str = "library",
+    ) -> TenantMoveReport:
+        """Check a :meth:`move_tenant`, and count the records that it would move and those that ``new`` already has.
+
+        Args:
+            old: The key that the tenant had in the swept tables.
+            new: Its key now, or that of the tenant that it was merged into.
+            policies: Move only these policies' archives. Required if the policies have several kinds of tenant.
+            actor: The caller's name.
+        """
+        return TenantMove(self._known, old, new, policies).preview
+
+    @operation(
+        Role.ADMIN,
+        "move tenants' archives",
         route=post("/archives/move-tenant", "move_tenant_archives"),
         selectors=("policies",),
     )
@@ -544,14 +569,15 @@ class Sweeps:
         old: str | int | UUID,
         new: str | int | UUID,
         *,
+        reason: str,
         policies: tuple[str, ...] | None = None,
-        reason: str | None = None,
         actor: str = "library",
     ) -> TenantMoveReport:
         """Record in the archives that a tenant was renamed or merged. Call it once your own change has committed.
 
         The archived records then belong to ``new``, and the holds and pauses under both keys apply to them. Live rows
-        and the ledger's jobs do not change. Safe to repeat until another tenant reuses ``old``.
+        and the ledger's jobs do not change. A merger cannot be reversed. Safe to repeat until another tenant reuses
+        ``old``.
 
         Args:
             old: The key that the tenant had in the swept tables.
@@ -559,11 +585,15 @@ class Sweeps:
             policies: Move only these policies' archives. Required if the policies have several kinds of tenant.
             reason: Reason to record in the audit log.
             actor: Who records the move.
+
+        Raises:
+            InvalidInput: ``new`` does not fit the tenant column, or is not in the table of tenants.
+            Conflict: An open legal hold still names ``old``.
         """
-        old, new = (str(key) if isinstance(key, str | UUID) else tenant_name(key) for key in (old, new))
         move = TenantMove(self._known, old, new, policies)
-        describe_change(f"move {move.records.total():,} archived records from tenant {old} to {new}")
-        details = {"tenants": [old, new], "records": move.records}
+        old, new, records = move.preview.old, move.preview.new, move.preview.records
+        describe_change(f"move {sum(records.values()):,} archived records from tenant {old} to {new}")
+        details = {"tenants": [old, new], "records": records}
         # The ledger may be another database. Write to it first, so that no move lacks an audit entry.
         self._audit("sweep.tenant_moved", "archives", reason, actor, json.dumps(details))
         return move.run()

@@ -97,13 +97,13 @@ def test_move_between_the_claim_and_the_erasure_of_a_batch_keeps_it(
 ) -> None:
     sweep = run_sweep(app)
     swept.do(RENAME, HOLD)
-    after_first_call(monkeypatch, ArchiveExpiry, "_claim", lambda: app.sweeps.move_tenant(1, 2))
+    after_first_call(monkeypatch, ArchiveExpiry, "_claim", lambda: app.sweeps.move_tenant(1, 2, reason="moved"))
     assert expire(swept, app, sweep) == ["2"]
 
 
 def test_erasure_skips_a_batch_that_moves_after_it_was_listed(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
     run_sweep(app)
-    after_first_call(monkeypatch, ArchiveErasure, "_list_batches", lambda: app.sweeps.move_tenant(1, 2))
+    after_first_call(monkeypatch, ArchiveErasure, "_list_batches", lambda: app.sweeps.move_tenant(1, 2, reason="moved"))
     assert app.sweeps.erase("1", reason="request").erased == 0
 
 
@@ -120,7 +120,7 @@ def test_move_waits_for_the_lock_of_a_running_batch(
             return bool(db.exec_driver_sql(ANY_WAITERS).scalar())
 
     def start_move() -> None:
-        moves.append(pool.submit(app.sweeps.move_tenant, 1, 2))
+        moves.append(pool.submit(app.sweeps.move_tenant, 1, 2, reason="moved"))
         until(lambda: moves[0].done() or has_waiters())
 
     after_first_call(monkeypatch, owner, method, start_move)
@@ -143,7 +143,7 @@ def merged(swept: Swept) -> Iterator[tuple[Redrive, str]]:
     with swept.app(notes=ARCHIVED, orgs=orgs) as app:
         sweep = run_sweep(app)
         swept.do(RENAME)
-        app.sweeps.move_tenant(1, 2)
+        app.sweeps.move_tenant(1, 2, reason="moved")
         yield app, sweep
 
 

@@ -59,7 +59,7 @@ def test_hold_under_a_tenants_new_name_protects_its_archive(
         sweep = run_sweep(app)
         swept.do(f"UPDATE org SET {key} = 'acme-inc' WHERE {key} = 'acme'")
         if is_moved:
-            app.sweeps.move_tenant("acme", "acme-inc")
+            app.sweeps.move_tenant("acme", "acme-inc", reason="moved")
         place_hold(swept, source, "acme-inc", key)
         assert expire(swept, app, sweep) == (["acme-inc"] if is_moved else ["acme", "zenith"])
         assert app.sweeps.erase("acme-inc" if is_moved else "acme", reason="request").remaining == 1
@@ -162,7 +162,8 @@ def test_removed_policy_keeps_its_installed_decision(
     place_hold(swept, "tenant", "zenith")
     with swept.app() as app:
         assert expire(swept, app, sweep) == remaining
-        app.sweeps.move_tenant("zenith", "apex")
+        swept.do("INSERT INTO org (slug) VALUES ('apex')")
+        app.sweeps.move_tenant("zenith", "apex", reason="moved")
         assert "apex" in expire(swept, app, sweep)
 
 

@@ -192,3 +192,26 @@ def test_erasure_reports_records_whose_parent_has_moved_to_the_tenant(swept, kin
         assert app.sweeps.erase(former, table="project", key={"id": 1}, reason="request").erased == 1
         with pytest.raises(NotFound):
             app.sweeps.preview_erase("3")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["citext", "collation", "text", "integer"])
+def test_key_matches_the_archived_rows_that_the_live_column_would_match(swept, kind):
+    column_type = {"integer": "INTEGER", "text": "VARCHAR(5)"}.get(kind, "TEXT COLLATE NOCASE")
+    if swept.engine.name == "postgresql" and kind == "citext":
+        column_type = "CITEXT"
+        swept.do("CREATE EXTENSION citext")
+    elif swept.engine.name == "postgresql" and kind == "collation":
+        swept.do("CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+    first, second, key = ("7", "0", "007") if kind == "integer" else ("Alice", "Bob", "alice")
+    swept.make()
+    swept.do(
+        f"ALTER TABLE note ADD person {column_type}",
+        f"INSERT INTO note VALUES (1, 'acme', '2020-01-01', '{first}'), (2, 'acme', '2020-01-01', '{second}')",
+    )
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        for value in ("Alice Smith", key):
+            assert archived_ids(app, sweep) == [1, 2]
+            assert app.sweeps.erase("acme", table="note", key={"person": value}, reason="request").problems == ()
+        assert archived_ids(app, sweep) == ([1, 2] if kind == "text" else [2])

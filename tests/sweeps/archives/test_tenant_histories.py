@@ -65,11 +65,12 @@ class History:
         self.tenants[self.tenants.index(old)] = replacement
 
     def move(self, old: str, new: str) -> None:
-        if old in self.held and self.random.random() < 0.5:  # otherwise the hold stays under the former key
+        # Without a recorded move, the hold may stay under the former key.
+        if old in self.held and (self.random.random() < 0.5 or self.is_permanent):
             self.swept.do(f"UPDATE hold SET tenant = '{new}' WHERE tenant = '{old}'")
             self.held = self.held - {old} | {new}
         if self.is_permanent:
-            self.app.sweeps.move_tenant(old, new)
+            self.app.sweeps.move_tenant(old, new, reason="moved")
         for keys in self.archived.values():
             if keys[-1] == old:
                 keys.append(new)

@@ -30,7 +30,7 @@ def add_live_notes(swept: Swept, *ids: int, tenant: str = ACME) -> None:
 
 def rename(swept: Swept, app: Redrive, former_name: str = ACME, name: str = NEW_NAME) -> None:
     swept.do(f"UPDATE note SET tenant = '{name}' WHERE tenant = '{former_name}'")
-    app.sweeps.move_tenant(former_name, name)
+    app.sweeps.move_tenant(former_name, name, reason="moved")
 
 
 def hold(swept: Swept, tenant: str) -> None:
@@ -105,7 +105,7 @@ def test_flag_on_the_surviving_tenant_protects_a_merged_archive(
         swept.do("DROP TABLE note")
     with swept.app(orgs=orgs) as app:
         if is_permanent:
-            app.sweeps.move_tenant(ACME, ZENITH, policies=("notes",))
+            app.sweeps.move_tenant(ACME, ZENITH, policies=("notes",), reason="moved")
         swept.do(f"UPDATE org SET held = true WHERE id = {ZENITH}")
         assert expire(swept, app, sweep) == [ZENITH if is_permanent else ACME]
         swept.do("UPDATE org SET held = false")
@@ -192,13 +192,13 @@ def test_move_is_audited_and_safe_to_repeat_and_a_dry_run_changes_nothing(swept:
     with swept.app(notes=ARCHIVED) as app:
         run_sweep(app)
         with dry_run() as report:
-            app.sweeps.move_tenant(1, 3)
+            app.sweeps.move_tenant(1, 3, reason="moved")
         assert [entry["action"] for entry in report.audit_entries] == ["sweep.tenant_moved"]
         assert app.sweeps.move_tenant(1, 3, reason="renamed").records == {"notes": 1}
-        assert app.sweeps.move_tenant(1, 3).records == {}
+        assert app.sweeps.move_tenant(1, 3, reason="moved").records == {}
         for new in (ZENITH, "", "redrive.no-tenant"):
             with pytest.raises(InvalidInput):
-                app.sweeps.move_tenant(ZENITH, new)
+                app.sweeps.move_tenant(ZENITH, new, reason="moved")
 
 
 def test_key_that_fits_two_kinds_of_tenant_needs_a_policy(swept: Swept) -> None:
@@ -212,9 +212,9 @@ def test_key_that_fits_two_kinds_of_tenant_needs_a_policy(swept: Swept) -> None:
         run_sweep(app)
         run_sweep(app, "tasks")
         with pytest.raises(InvalidInput) as refusal:
-            app.sweeps.move_tenant(ACME, NEW_NAME)
+            app.sweeps.move_tenant(ACME, NEW_NAME, reason="moved")
         assert refusal.value.param == "policies"
-        assert app.sweeps.move_tenant(ACME, NEW_NAME, policies=("notes",)).records == {"notes": 1}
+        assert app.sweeps.move_tenant(ACME, NEW_NAME, policies=("notes",), reason="moved").records == {"notes": 1}
 
 
 def test_moved_uuid_is_restored_in_the_notation_of_its_column(swept: Swept) -> None:
@@ -223,7 +223,7 @@ def test_moved_uuid_is_restored_in_the_notation_of_its_column(swept: Swept) -> N
     add_notes(swept, 1, tenant=old.hex)
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
-        app.sweeps.move_tenant(old, new)
+        app.sweeps.move_tenant(old, new, reason="moved")
         app.sweeps.restore(sweep, reason="deleted by mistake")
     with swept.engine.begin() as db:
         assert list(db.exec_driver_sql("SELECT tenant FROM note").scalars()) == [new.hex]

@@ -109,3 +109,14 @@ def test_restore_accepts_values_renames_and_a_choice_for_triggers(shop: Shop, ac
             server.close()
     with shop.engine.begin() as db:
         assert list(map(tuple, db.exec_driver_sql("SELECT done, body FROM memo"))) == [(0, "a=b&'c")] * 4
+
+
+@pytest.mark.slow
+def test_merger_is_previewed_and_needs_confirmation(shop: Shop) -> None:
+    merge = ("sweep", "move-tenant", "acme", "zenith")
+    assert "cannot be reversed" in ok(*merge).err
+    assert run(*merge, "--reason", "merged").code != 0
+    preview = ok(*merge, "-o", "json").json
+    assert (preview["preview"], preview["records"], preview["existing_records"]) == (True, {"notes": 2}, 2)
+    assert "moved 2" in ok(*merge, "--reason", "merged", "--yes").out
+    assert ok(*merge, "-o", "json").json["records"] == {}

@@ -16,6 +16,7 @@ from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.archives.archive_report import ArchiveView
+lazy from redrive.sweeps.archives.tenant_moves import TenantMoveReport
 lazy from redrive.sweeps.catalog.triggers import CHOICE_HINT, require_choice
 lazy from redrive.sweeps.restores.restore import RestoreReport
 lazy from redrive.sweeps.selection.impact import Impact
@@ -74,26 +75,48 @@ def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> None:
         session.out.records(rows)
 
 
-@operation_command("sweep move-tenant", Sweeps.move_tenant, flags={"policies": "--policy"})
+@operation_command("sweep move-tenant", Sweeps.move_tenant, Sweeps.preview_move_tenant, flags={"policies": "--policy"})
 def move_tenant(
     session: CliSession,
     old: Annotated[str, typer.Argument(help="Key that the tenant had in the swept tables", metavar="OLD")],
     new: Annotated[str, typer.Argument(help="Its new key, or the tenant that it was merged into", metavar="NEW")],
     options: dict[str, Any],
+    yes: Yes = False,
 ) -> None:
-    """Record in the archives that a tenant was renamed or merged. Run it once your own change has committed.
+    """Record in the archives that a tenant was renamed or merged. Without --reason, only shows a preview.
 
-    The archived rows then belong to NEW, and the holds and pauses under both keys apply to them.
+    Run it once your own change has committed. The archived rows then belong to NEW. A merger cannot be reversed.
 
     Example: redrive sweep move-tenant acme acme-inc --reason renamed
     """
-    report = session.backend(handlers=True).sweeps.move_tenant(old, new, **options, actor=session.actor)
-    if not session.out.is_table:
-        session.out.document(report.as_dict())
-    elif report.records:
-        session.out.line(f"moved {plural(sum(report.records.values()), 'archived record')} from tenant {old} to {new}")
-    else:
-        session.out.warn(f"nothing was moved, because tenant {old} has no archived records")
+    output, sweeps = session.out, session.backend(handlers=True).sweeps
+    reason = options.pop("reason", None)
+    if reason is None or not yes or current_dry_run() is not None:
+        report = sweeps.preview_move_tenant(old, new, **options)
+        if output.is_table or reason is None:
+            _print_move(output, report)
+        if reason is None:
+            output.note("preview only; pass --reason to move the records")
+            return
+        describe_change(preview=report.as_dict())
+        records = plural(sum(report.records.values()), "archived record")
+        output.confirm(f"move {records} from tenant {old} to {new}?", yes=yes)
+    _print_move(output, sweeps.move_tenant(old, new, **options, reason=reason, actor=session.actor))
+
+
+def _print_move(output: Output, report: TenantMoveReport) -> None:
+    if not output.is_table:
+        output.document(report.as_dict())
+        return
+    records = plural(sum(report.records.values()), "archived record")
+    output.line(f"{'would move' if report.preview else 'moved'} {records} from tenant {report.old} to {report.new}")
+    if not report.records:
+        output.warn(f"tenant {report.old} has no archived records")
+    elif report.preview and report.existing_records:
+        existing = plural(report.existing_records, "archived record")
+        output.warn(f"tenant {report.new} already has {existing}; a merger with them cannot be reversed")
+    if report.shared_policies:
+        output.warn(f"not moved, because their rows belong to the tenant all: {', '.join(report.shared_policies)}")
 
 
 @contextmanager

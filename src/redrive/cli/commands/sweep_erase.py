@@ -64,10 +64,12 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         f"{verb} {plural(report.erased, 'archived record')} of tenant {report.tenant}; {report.remaining:,} must stay"
     )
     if count := sum(row.held_by_other_tenants for row in report.sweeps):
-        output.warn(f"another tenant's hold keeps {plural(count, 'record')}; {PERMANENT_TENANTS_HINT}")
+        output.warn(f"a hold on another tenant or parent keeps {plural(count, 'record')}; {PERMANENT_TENANTS_HINT}")
     if report.withheld_jobs:
         jobs = plural(report.withheld_jobs, "after_delete job")
-        output.warn(f"{jobs} will be held, because other rows have their values; see: redrive status")
+        output.warn(
+            f"{jobs} will be held, because other rows have their values or their tenant moved; see: redrive status"
+        )
     if report.unsearched_tables:
         output.warn(
             f"not fully searched, because no known reference leads there: {', '.join(report.unsearched_tables)}; "

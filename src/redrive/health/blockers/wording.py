@@ -276,7 +276,7 @@ def held(group: BacklogGroup) -> Wording:
 
 def withheld(tenant: str | None) -> Wording:
     return Wording(
-        "after_delete jobs are withheld, because other rows have their values",
+        "after_delete jobs are withheld, because other rows have their values or their tenant has moved",
         "running one may delete a file that is in use; review them, and cancel or resume each one; "
         "if rows share files by design, add skip_if_in_use = true to the policy's after_delete",
         f"redrive delivery list --held --destination {WITHHELD}{tenant_option(tenant)}",

@@ -53,6 +53,8 @@ class OutboxEntry(NamedTuple):
     """The setting for a worker that does not have the job's policy."""
     is_planned: bool = True
     """False if a release before 0.9.0 wrote the entry, so that its lookups are unknown."""
+    has_former_tenant: bool = False
+    """Whether the payloads have a key that their tenant has given up, so that their files may have moved."""
 
     @property
     def fields(self) -> frozenset[str]:
@@ -62,11 +64,17 @@ class OutboxEntry(NamedTuple):
     @property
     def kind(self) -> tuple[object, ...]:
         """Equal for the entries whose jobs can be checked together."""
-        return self.policy, self.handler, self.fields, self.lookups, self.check_reuse
+        return self.policy, self.handler, self.fields, self.lookups, self.check_reuse, self.has_former_tenant
 
 
 def add(
-    db: Connection, origin: Mapping[str, str], job: AfterDelete, part: Part, lookups: Sequence[ReuseLookup]
+    db: Connection,
+    origin: Mapping[str, str],
+    job: AfterDelete,
+    part: Part,
+    lookups: Sequence[ReuseLookup],
+    *,
+    has_former_tenant: bool = False,
 ) -> OutboxEntry:
     """Write one job for each row of ``part``. ``origin`` has the policy, sweep and tenant."""
     entry_id, now = secrets.token_hex(16), own_time(db)
@@ -75,12 +83,13 @@ def add(
         for number, document in enumerate(map(part.layout.document, part.rows), 1)
     }
     entry = {"id": entry_id, **origin, **NO_INLINE_JOBS, "jobs": len(payloads), "due_at": now}
-    db.execute(sa.insert(OUTBOX), {**entry, "payloads": {"written_at": now, "lookups": lookups}})
+    details = {"written_at": now, "lookups": lookups, "has_former_tenant": has_former_tenant}
+    db.execute(sa.insert(OUTBOX), {**entry, "payloads": details})
     jobs = {"entry": entry_id, "handler": job.handler, "payloads": payloads}
     db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
     return OutboxEntry(
         entry_id, origin["policy"], origin["sweep"], origin["tenant"], job.handler, payloads, tuple(lookups)
-    )
+    )._replace(has_former_tenant=has_former_tenant)
 
 
 def has_handler(handlers: Collection[str]) -> sa.ColumnElement[bool]:
@@ -95,7 +104,8 @@ def read(db: Connection, header: sa.Row[Any]) -> OutboxEntry:
     lookups = _parse_lookups(header.payloads.get("lookups", ()))
     handler = jobs.handler.removesuffix(_CHECKED)
     entry = OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
-    return entry._replace(is_planned="lookups" in header.payloads)
+    has_former_tenant = header.payloads.get("has_former_tenant", False)
+    return entry._replace(is_planned="lookups" in header.payloads, has_former_tenant=has_former_tenant)
 
 
 def policy_of_key(key: str | None) -> str | None:

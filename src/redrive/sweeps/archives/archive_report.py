@@ -57,7 +57,7 @@ class ArchiveView(Record):
         if self.held:
             lines.append(f"archived records kept by legal holds: {self.held:,}, to be finally erased on release")
         if self.held_by_other_tenants:
-            lines.append(f"of those, kept by another tenant's hold: {self.held_by_other_tenants:,}")
+            lines.append(f"of those, kept by a hold on another tenant or parent: {self.held_by_other_tenants:,}")
             lines.append(PERMANENT_TENANTS_HINT)
         if self.erased_at is not None:
             lines.append(f"finally erased records: {self.erased:,}, the last at {_format_minute(self.erased_at)}")

@@ -112,4 +112,6 @@ def _add_jobs(
         if records and part.layout.deleted and part.layout.table == job.table:
             entries = {number: entry for number, entry in read_entries(db, part).items() if entry.key in records}
             for page in paginate_rows(entries):
-                yield outbox.add(db, origin, job, read_part(db, part, page), batch.reuse_lookups(part, job))
+                rows = read_part(db, part, page)
+                lookups, has_former_tenant = batch.reuse_lookups(part, job), batch.has_former_tenant(part, rows, job)
+                yield outbox.add(db, origin, job, rows, lookups, has_former_tenant=has_former_tenant)

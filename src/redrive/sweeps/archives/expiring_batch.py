@@ -7,6 +7,8 @@ import shlex
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property
+from itertools import product
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -14,7 +16,7 @@ from sqlalchemy import ColumnElement, Connection, FromClause
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.errors import ConfigError
-from redrive.sweeps.archive_storage.archive_format import ROW_NUMBER, RecordKey
+from redrive.sweeps.archive_storage.archive_format import ROW_NUMBER, Part, RecordKey
 from redrive.sweeps.archive_storage.archive_index import ArchiveIndex, RowLocation, text_key
 from redrive.sweeps.archive_storage.archive_relation import PART_ID, layout_types, part_relation
 from redrive.sweeps.archive_storage.archive_store import StoredBatch, StoredPart, read_entries
@@ -26,9 +28,9 @@ from redrive.sweeps.archives.archive_graphs import (
     reference_columns,
     tenant_column_name,
 )
-from redrive.sweeps.archives.tenant_kinds import fits_type
+from redrive.sweeps.archives.tenant_kinds import TenantSchema, fits_type
 from redrive.sweeps.catalog.archived_references import has_archived_referrer, read_archive
-from redrive.sweeps.catalog.graph import Node, Protection
+from redrive.sweeps.catalog.graph import Node, Owner, Protection, TableLink
 from redrive.sweeps.catalog.joins import Test, join_condition
 from redrive.sweeps.catalog.references import SchemaCatalog
 from redrive.sweeps.database.archive_tables import ARCHIVE, ARCHIVE_PART
@@ -202,6 +204,8 @@ class ExpiringBatch:
         for relation in self._relations if self._has_any_tenant else ():
             check_any_tenant_holds(self._resolved.declared, [relation.node])
             held.update(*(self._records(relation, test, parameters) for test in self._any_tenant_tests(relation)))
+        for relation in self._relations if self._graph.tenant is None else ():
+            held.update(*(self._records(relation, test, parameters) for test in self._merged_owner_tests(relation)))
         return held
 
     def _tenant_row_tests(self, relation: _Relation) -> Iterator[Test]:
@@ -262,40 +266,49 @@ class ExpiringBatch:
 
     def _unknown_owner_tests(self, relation: _Relation) -> Iterator[Test]:
         """Yield a test for any hold on an owner's table, if an unreadable reference could lead to any of its rows."""
-        graph, conditions = self._graph, self._conditions
         for owner in relation.node.owners:
             if any(relation.unreadable.intersection(link.columns) for link in owner.path[0].links):
-                for protection in owner.protections:
-                    rows, source = graph.table(owner.table).alias(), protection.holds
-                    if isinstance(source, RowHold):
-                        yield any_row(rows, conditions.is_held(owner, protection, rows))
-                        continue
-                    may_be_other_tenant = protection.tenant and not protection.same_tenant
-                    source = replace(source, object=None, tenant=None if may_be_other_tenant else source.tenant)
-                    yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
+                yield from self._any_hold_tests(owner)
+
+    def _any_hold_tests(self, owner: Owner) -> Iterator[Test]:
+        """Yield a test for each source of an owner's table: whether it has an open hold, whichever row that names."""
+        for protection in owner.protections:
+            rows, source = self._graph.table(owner.table).alias(), protection.holds
+            if isinstance(source, RowHold):
+                yield any_row(rows, self._conditions.is_held(owner, protection, rows))
+                continue
+            may_be_other_tenant = protection.tenant and not protection.same_tenant
+            source = replace(source, object=None, tenant=None if may_be_other_tenant else source.tenant)
+            yield self._conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
 
     def _lost_owner_tests(self, relation: _Relation) -> Iterator[Test]:
         """Yield tests for the holds that may have reached a row through a parent which was deleted."""
-        graph, row = self._graph, relation.rows
         for owner in relation.node.owners if relation.part.layout.deleted else ():
             for link in owner.path[0].links:
                 # A deleted parent's flag ends with it, and holds on its key are matched by the reference itself.
                 is_parent = len(owner.path) == 1 and not owner.path[0].recursive
-                holds = [
-                    self._conditions.any_owner_held(owner, source)
-                    for source in owner.protections
-                    if not is_parent or (isinstance(source.holds, Holds) and not source.is_matched_by(link))
-                ]
-                parent, key = graph.table(link.parent).alias(), {name: row.c[own] for own, name in link.pairs}
-                is_lost = sa.and_(
-                    evaluate_on_row(graph.link_where(link, "OR"), row),
-                    *(~is_blank(value) for value in key.values()),
-                    ~any_row(parent, join_condition(link, row, parent)),
-                )
-                is_archived = self._resolved.archives[link.parent].any_row(
-                    graph.table(link.parent, key), key, may_be_renamed=False
-                )
-                yield from (sa.case((sa.and_(hold, is_lost), ~is_archived), else_=sa.false()) for hold in holds)
+                for source in owner.protections:
+                    if not is_parent or (isinstance(source.holds, Holds) and not source.is_matched_by(link)):
+                        yield self._if_parent_is_lost(relation, link, self._conditions.any_owner_held(owner, source))
+
+    def _merged_owner_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield tests for any hold on a deleted parent's table. It may be a tenant that was merged into another."""
+        for owner in relation.node.owners if relation.part.layout.deleted else ():
+            for link, hold in product(owner.path[0].links, self._any_hold_tests(owner)):
+                yield self._if_parent_is_lost(relation, link, hold)
+
+    def _if_parent_is_lost(self, relation: _Relation, link: TableLink, hold: Test) -> Test:
+        """Test whether ``hold`` is true, and the row to which ``link`` refers is neither live nor archived."""
+        graph, row = self._graph, relation.rows
+        parent, key = graph.table(link.parent).alias(), {name: row.c[own] for own, name in link.pairs}
+        is_lost = sa.and_(
+            evaluate_on_row(graph.link_where(link, "OR"), row),
+            *(~is_blank(value) for value in key.values()),
+            ~any_row(parent, join_condition(link, row, parent)),
+        )
+        archive = self._resolved.archives[link.parent]
+        is_archived = archive.any_row(graph.table(link.parent, key), key, may_be_renamed=False)
+        return sa.case((sa.and_(hold, is_lost), ~is_archived), else_=sa.false())
 
     def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
         """Pair each record with the rows that pass holds on to it, and that were archived with it or after it."""
@@ -350,6 +363,20 @@ class ExpiringBatch:
             if relation.part.id == part.id and (planner := self._resolved.planners.get(relation.node.table)):
                 lookups += planner.plan_archived(job, part.layout.link, relation.archived_names)
         return list(dict.fromkeys(lookups))
+
+    def has_former_tenant(self, part: StoredPart, rows: Part, job: AfterDelete) -> bool:
+        """Return whether a job would receive, from some of a part's ``rows``, a key that their tenant no longer has."""
+        table = part.current_table or part.layout.table
+        return any(
+            str(value) in self._linked_tenants
+            for name in (job.columns if self._linked_tenants else ())
+            if self._tenant_schema.has_tenants_of(self.header.policy, (table, name))
+            for (value,) in rows.values([name])
+        )
+
+    @cached_property
+    def _tenant_schema(self) -> TenantSchema:
+        return TenantSchema.read(self._db, [self._resolved.declared])
 
 
 def has_moved_records(db: Connection, rows: Rows, notations: Sequence[str]) -> bool:

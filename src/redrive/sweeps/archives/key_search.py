@@ -4,21 +4,26 @@ import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from functools import cached_property
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.errors import ConfigError, InvalidInput
-from redrive.sweeps.archive_storage.archive_format import RecordKey, live_columns
+from redrive.sweeps.archive_storage.archive_format import ROW_NUMBER, Layout, Part, RecordKey, live_columns
 from redrive.sweeps.archive_storage.archive_store import StoredPart, read_entries, read_parts
+from redrive.sweeps.archives.tenant_kinds import TenantSchema
 from redrive.sweeps.catalog.graph import TableLink
 from redrive.sweeps.catalog.links import declared_path, lineages, set_null_links
 from redrive.sweeps.catalog.references import SchemaCatalog
 from redrive.sweeps.database.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.sweeps.database.columns import TEXT, table_clause, without_length
 
 _Values = tuple[str | None, ...]
+_NOT_COMPARABLE: Final = ("22", "42804", "42883")
+"""The SQLSTATE prefixes of a value that a type rejects, of an unknown type, and of a type without an order."""
 
 
 class _RowLookup(NamedTuple):
@@ -39,8 +44,9 @@ class KeySearch:
         self._db, self._catalog = db, SchemaCatalog(db)
         in_tenant = ARCHIVE_PART.c.archive.in_(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.tenant.in_(tenants)))
         self._parts = [part for part in read_parts(db, in_tenant) if part.layout.deleted]
-        owners = db.execute(sa.select(ARCHIVE_PART.c.id, ARCHIVE_PART.c.archive).where(in_tenant))
-        self._batch_ids = {part.id: part.archive for part in owners}
+        batches = sa.select(ARCHIVE_PART.c.id.label("part"), *ARCHIVE.c["id", "policy", "tenant", "linked_tenants"])
+        batches = batches.where(ARCHIVE.c.id == ARCHIVE_PART.c.archive, ARCHIVE.c.tenant.in_(tenants))
+        self._batches = {batch.part: batch for batch in db.execute(batches)}
         self._children = list(_declared_links(self._catalog))
         self._searched: set[StoredPart] = set()
         self._incomplete: set[StoredPart] = set()
@@ -83,9 +89,12 @@ class KeySearch:
         for part in self._parts_of(lookup.table):
             self._searched.add(part)
             self._report_renames(part, lookup)
-            if numbers := [n for n, values in self._read(part, lookup.columns).items() if values in lookup.keys]:
+            stored = self._read(part, lookup.columns)
+            current = self._with_current_tenant(part, lookup.columns, stored)
+            found = self._matching(lookup, {*stored.values(), *current.values()})
+            if numbers := [number for number in stored if stored[number] in found or current[number] in found]:
                 matches[part], entries = numbers, read_entries(self._db, part)
-                self.records[self._batch_ids[part.id]].update(entries[number].key for number in numbers)
+                self.records[self._batches[part.id].id].update(entries[number].key for number in numbers)
         for link, is_owned in self._links_to(lookup.table) if lookup.is_owned else ():
             referring = {referred: column for column, referred in link.pairs}
             if set(lookup.columns) <= set(referring):  # the referred row need not be in the archive
@@ -93,9 +102,45 @@ class KeySearch:
                 continue
             keys: set[_Values] = set()
             for part, numbers in matches.items():
-                rows = self._read(part, link.referred)
+                rows = self._with_current_tenant(part, link.referred, self._read(part, link.referred))
                 keys.update(rows[number] for number in numbers if number in rows)
             yield _RowLookup(link.table, link.columns, keys, is_owned)
+
+    def _matching(self, lookup: _RowLookup, values: set[_Values]) -> set[_Values]:
+        """Return the keys, and the ``values`` that equal one as text or by the live columns' types and collations."""
+        if not (values and self._catalog.has_table(lookup.table)):
+            return lookup.keys
+        candidates = [*lookup.keys, *(values - lookup.keys)]
+        try:
+            with self._db.begin_nested():
+                ranks = _rank(self._catalog, lookup.table, lookup.columns, candidates)
+        except sa.exc.DBAPIError as exc:
+            if not (getattr(exc.orig, "sqlstate", None) or "").startswith(_NOT_COMPARABLE):
+                raise
+            return lookup.keys
+        wanted = {ranks[key] for key in lookup.keys}
+        return {candidate for candidate in candidates if ranks[candidate] in wanted}
+
+    @cached_property
+    def _tenant_schema(self) -> TenantSchema:
+        return TenantSchema.read(self._db)
+
+    def _with_current_tenant(
+        self, part: StoredPart, fields: Sequence[str], rows: dict[int, _Values]
+    ) -> dict[int, _Values]:
+        """Return the result of :meth:`_read` as a restore would write it, after the moves of the part's tenant."""
+        batch = self._batches[part.id]
+        if not batch.linked_tenants:
+            return rows
+        moves = dict.fromkeys(map(_comparable, batch.linked_tenants), _comparable(batch.tenant))
+        changes = [
+            moves if self._tenant_schema.has_tenants_of(batch.policy, (_table_of(part), name)) else {}
+            for name in fields
+        ]
+        return {
+            number: tuple(change.get(value, value) for change, value in zip(changes, values, strict=True))
+            for number, values in rows.items()
+        }
 
     def _report_renames(self, part: StoredPart, lookup: _RowLookup) -> None:
         """Report matches under a possible former name. Erasing them could delete unrelated records."""
@@ -135,6 +180,28 @@ class KeySearch:
             number: tuple(_comparable(_json_field(value, path)) for value, path in zip(entry.key, paths, strict=True))
             for number, entry in read_entries(self._db, part, columns).items()
         }
+
+
+def _rank(catalog: SchemaCatalog, table: str, fields: Sequence[str], rows: list[_Values]) -> dict[_Values, int]:
+    """Number some rows, so that two have the same number if a table's columns would consider them equal."""
+    types, names = catalog.columns(table), [f"value{index}" for index in range(len(fields))]
+    part, live = Part(Layout(table, names, [], [], []), [*rows]), table_clause(table, types)
+    texts = sa.text(part.as_query(catalog.db, {}, names)).columns(*map(sa.column, (ROW_NUMBER, *names))).subquery()
+    live_values, values = [], []
+    for field, name in zip(fields, names, strict=True):
+        value: sa.ColumnElement[Any] = texts.c[name]
+        column_type = types.get(field, TEXT)
+        if catalog.is_postgres and not isinstance(column_type, sa.types.NullType):
+            value = sa.cast(value, without_length(column_type))
+        elif isinstance(column_type, sa.Integer | sa.Numeric):  # SQLite converts only text that is a number
+            value = sa.case((sa.cast(value, sa.Numeric) == value, sa.cast(value, sa.Numeric)), else_=value)
+        live_values.append(live.c.get(field, sa.cast(sa.null(), TEXT)).label(name))
+        values.append(value)
+    # A union takes its collations from the live columns, although they supply no rows.
+    no_rows = sa.select(sa.null().label(ROW_NUMBER), *live_values).select_from(live).where(sa.false())
+    typed = sa.union_all(no_rows, sa.select(texts.c[ROW_NUMBER], *values)).subquery()
+    query = sa.select(typed.c[ROW_NUMBER], sa.func.dense_rank().over(order_by=[typed.c[name] for name in names]))
+    return {rows[index]: rank for index, rank in catalog.db.execute(query, part.parameters)}
 
 
 def _declared_links(catalog: SchemaCatalog) -> Iterator[tuple[TableLink, bool]]:

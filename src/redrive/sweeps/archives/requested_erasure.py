@@ -65,7 +65,7 @@ class ArchiveErasureReport(Record):
     sweeps: tuple[SweepErasure, ...]
     """The counts for each sweep that has selected records."""
     withheld_jobs: int
-    """Number of ``after_delete`` jobs whose values another row has. Workers enqueue such jobs on hold."""
+    """Number of ``after_delete`` jobs with another row's values or a former tenant. Workers enqueue them on hold."""
     unsearched_tables: tuple[str, ...]
     """The tenant's archived tables that may mention the key, because no known reference leads to all of their rows."""
     shared_policies: tuple[str, ...]

@@ -28,6 +28,10 @@ _ARCHIVE_TIMEOUT: Final = "10min"
 """Allows a scan of an archive that ``sweep install`` has not indexed for these jobs yet."""
 _NOT_COMPARABLE: Final = ("22", "23", "42883")
 """The SQLSTATE prefixes of a value that a changed type or domain rejects, and of a type without equality."""
+_TENANT_MOVED: Final = (
+    "the payload has the key that its tenant had before a move; if the job's data has moved too, delete that data"
+    " yourself and cancel the job"
+)
 _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
 
 
@@ -41,6 +45,13 @@ class Reuse(NamedTuple):
 
 def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, Reuse]:
     """Return the reason to withhold each job that has one, by idempotency key. The entries must be of one ``kind``."""
+    withheld = _find_reused(target, policy, entries)
+    for key in (key for entry in entries if entry.has_former_tenant for key in entry.payloads):
+        withheld[key] = Reuse(f"{withheld[key].reason} and {_TENANT_MOVED}" if key in withheld else _TENANT_MOVED)
+    return withheld
+
+
+def _find_reused(target: SweptDatabase, policy: RetentionPolicy, entries: Sequence[OutboxEntry]) -> dict[str, Reuse]:
     setting, lookups = reuse_setting(policy, entries[0]), entries[0].lookups
     if not (setting and lookups):
         return {}

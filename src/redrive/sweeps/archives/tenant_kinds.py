@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from itertools import permutations
+from typing import Self
 from uuid import UUID
 
 import sqlalchemy as sa
@@ -20,7 +21,7 @@ from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.domain.job_options import NO_OPTIONS
 from redrive.errors import ConfigError
-from redrive.sweeps.catalog.graph import TableLink
+from redrive.sweeps.catalog.graph import TableLink, TenantPath
 from redrive.sweeps.catalog.links import column_origins, declared_path, lineages, tenant_path
 from redrive.sweeps.catalog.references import SchemaCatalog
 from redrive.sweeps.database.archive_tables import ARCHIVE, are_installed
@@ -29,6 +30,9 @@ from redrive.sweeps.database.tables import PARTITION, SWEEP
 from redrive.sweeps.policies.policy import RetentionPolicy, Via
 from redrive.sweeps.policies.scope import ledger_tenant
 from redrive.sweeps.selection.target import SweptDatabase
+
+ColumnName = tuple[str, str]
+"""A table and one of its columns."""
 
 
 def separate_tenant(name: str) -> str:
@@ -81,14 +85,11 @@ class TenantKinds:
         for policy in recorded:
             if policy.tenant and policy.name in archiving:
                 self._unresolved.setdefault(policy.name, _shared_name(policy))
-        located, children = _locate_tenants(catalog, [*self._configured, *recorded])
-        references = []
-        for policy, (table, column) in located:
+        schema, references = TenantSchema(catalog, [*self._configured, *recorded]), []
+        for policy, (table, column) in schema.located:
             kinds = self._resolved.setdefault(policy.name, [])
             if fits_type(self._name, catalog.columns(table)[column]):
-                origins = column_origins(catalog, children, table, column)
-                if (tenants := policy.tenants) and catalog.has_columns(tenants.table, {tenants.column}):
-                    origins.add((catalog.canonical_name(tenants.table), tenants.column))
+                origins = schema.origins((table, column))
                 kinds.append(origins | _shared_name(policy))
                 if len(origins) > 1:
                     references.append(origins)
@@ -128,38 +129,81 @@ def fits_type(name: str, column_type: object) -> bool:
     return not isinstance(column_type, sa.Integer) or name.removeprefix("-").isdecimal()
 
 
-def _locate_tenants(
-    catalog: SchemaCatalog, policies: Collection[RetentionPolicy]
-) -> tuple[list[tuple[RetentionPolicy, tuple[str, str]]], list[TableLink]]:
-    """Pair the policies with the table and name of their tenant column, and return the links of their children."""
-    located, children = [], []
-    for policy in policies:
-        catalog.declare(policy)
-    for policy in policies:
-        with suppress(ConfigError):  # its tables were dropped, or are in another database
-            if path := tenant_path(catalog, policy):
-                table = path.links[-1].parent if path.links else catalog.canonical_name(policy.table)
-                located.append((policy, (table, path.column)))
-            catalog.preload(lineage[-1].table for lineage in lineages(policy.children))
-            children += [declared_path(catalog, policy, lineage)[-1] for lineage in lineages(policy.children)]
-    return located, children
+def column_at(table: str, path: TenantPath) -> ColumnName:
+    """Return the column at the end of a path from ``table``."""
+    return path.links[-1].parent if path.links else table, path.column
 
 
-def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names: Collection[str]) -> set[str]:
-    """Return the names that fit two policies which the schema shows to have different kinds of tenant."""
-    catalog = SchemaCatalog(db)
-    known = [*configured, *(record.policy for records in catalog.policy_records.values() for record in records)]
-    columns = {policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant for policy in known} - {None}
-    if len(columns) < 2 and "id" not in columns:
-        return set()
-    policies: dict[tuple[str, str], set[str]] = {}  # by the table and name of their tenant column
-    located, children = _locate_tenants(catalog, known)
-    for policy, column in located:
-        policies.setdefault(column, set()).add(policy.name)
-    origins = {column: column_origins(catalog, children, *column) for column in policies}
+class TenantSchema:
+    """The tenant columns of some policies in one database, and the keys that they refer to."""
 
-    def differ(outer: tuple[str, str], inner: tuple[str, str]) -> bool:
+    def __init__(self, catalog: SchemaCatalog, policies: Collection[RetentionPolicy]) -> None:
+        self.catalog, self._policies = catalog, policies
+        self.located: list[tuple[RetentionPolicy, ColumnName]] = []
+        """The policies whose tenant column exists, each with that column."""
+        self._children: list[TableLink] = []
+        for policy in policies:
+            catalog.declare(policy)
+        for policy in policies:
+            with suppress(ConfigError):  # its tables were dropped, or are in another database
+                if path := tenant_path(catalog, policy):
+                    self.located.append((policy, column_at(catalog.canonical_name(policy.table), path)))
+                catalog.preload(lineage[-1].table for lineage in lineages(policy.children))
+                self._children += [declared_path(catalog, policy, lineage)[-1] for lineage in lineages(policy.children)]
+        self.origins = cache(self._find_origins)
+
+    @classmethod
+    def read(cls, db: Connection, configured: Iterable[RetentionPolicy] = ()) -> Self:
+        """Describe some policies and the installed ones."""
+        catalog = SchemaCatalog(db)
+        recorded = (record.policy for records in catalog.policy_records.values() for record in records)
+        return cls(catalog, [*configured, *recorded])
+
+    def _find_origins(self, column: ColumnName) -> set[ColumnName]:
+        """Return a column, those that it refers to, and those that its policies declare in ``tenants``."""
+        catalog = self.catalog
+        origins = column_origins(catalog, self._children, *column)
+        for tenants in (policy.tenants for policy, own in self.located if own == column):
+            if tenants and catalog.has_columns(tenants.table, {tenants.column}):
+                origins.add((catalog.canonical_name(tenants.table), tenants.column))
+        return origins
+
+    def column_of(self, name: str) -> ColumnName | None:
+        """Return the tenant column of the named policy, which may have been dropped, or None if it has no tenants."""
+        columns = [column for policy, column in self.located if policy.name == name]
+        for policy in self._policies:
+            if policy.name == name and isinstance(policy.tenant, str):
+                columns.append((policy.table, policy.tenant))
+        return next(iter(columns), None)
+
+    def has_tenants_of(self, policy: str, column: ColumnName) -> bool:
+        """Return whether a column is known to contain a policy's kind of tenant. See :class:`TenantKinds`."""
+        if (own := self.column_of(policy)) is None:
+            return False
+        if not self.origins(own).isdisjoint(self.origins(column)):
+            return True
+        return own[1] == column[1] != "id" and not self._refer_to_different_keys(own, column)
+
+    def has_other_tenants_than(self, policy: str, column: ColumnName) -> bool:
+        """Return whether the schema shows that a column does not contain a policy's kind of tenant."""
+        if (own := self.column_of(policy)) is None or not self.catalog.has_table(own[0]):
+            return False
+        if self.has_tenants_of(policy, column):
+            return False
+        return self._refer_to_different_keys(own, column) or self.differ(own, column) or self.differ(column, own)
+
+    def referred_keys(self, column: ColumnName) -> set[ColumnName]:
+        """Return the unique columns that a column refers to. Their tables list its possible values."""
+        return {key for key in self.origins(column) - {column} if self.catalog.is_unique(key[0], [key[1]])}
+
+    def _refer_to_different_keys(self, one: ColumnName, other: ColumnName) -> bool:
+        is_unrelated = self.origins(one).isdisjoint(self.origins(other))
+        return is_unrelated and bool(self.referred_keys(one) and self.referred_keys(other))
+
+    def differ(self, outer: ColumnName, inner: ColumnName) -> bool:
         """Return whether both columns refer to different keys, or ``inner`` identifies rows that have ``outer``."""
+        catalog = self.catalog
+        origins = {column: column_origins(catalog, self._children, *column) for column in (outer, inner)}
         if not origins[outer].isdisjoint(origins[inner]):
             return False
         if outer[1] != inner[1] and len(origins[outer]) > 1 and len(origins[inner]) > 1:
@@ -170,11 +214,22 @@ def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names
         for owner in owners:  # grows while it is read
             required = catalog.not_null_columns(owner)
             parents = {key.to for key in catalog.of(owner) if key.action == "CASCADE" or set(key.columns) <= required}
-            parents |= {link.parent for link in children if link.table == owner}
+            parents |= {link.parent for link in self._children if link.table == owner}
             owners += parents.difference(owners)
         return any(owner == outer[0] or (outer[1] != "id" and outer[1] in catalog.columns(owner)) for owner in owners)
 
-    pairs = [set(pair) for pair in permutations(policies, 2) if differ(*pair)]
+
+def ambiguous_names(db: Connection, configured: Iterable[RetentionPolicy], names: Collection[str]) -> set[str]:
+    """Return the names that fit two policies which the schema shows to have different kinds of tenant."""
+    catalog = SchemaCatalog(db)
+    known = [*configured, *(record.policy for records in catalog.policy_records.values() for record in records)]
+    columns = {policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant for policy in known} - {None}
+    if len(columns) < 2 and "id" not in columns:
+        return set()
+    schema, policies = TenantSchema(catalog, known), dict[ColumnName, set[str]]()
+    for policy, column in schema.located:
+        policies.setdefault(column, set()).add(policy.name)
+    pairs = [set(pair) for pair in permutations(policies, 2) if schema.differ(*pair)]
     fits = cache(lambda name, column: _fits(catalog, name, policies[column], *column))
     return {name for name in names for pair in pairs if all(fits(name, column) for column in pair)}
 

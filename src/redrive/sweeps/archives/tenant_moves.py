@@ -7,16 +7,18 @@ Expiry, erasure and restore lock a batch's row, which orders them with a move.
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from uuid import UUID
 
 import sqlalchemy as sa
 
+from redrive.domain.values import tenant_name
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
 from redrive.sweeps.archive_storage.archive_store import check_upgraded
 from redrive.sweeps.archives.known_policies import KnownPolicies
-from redrive.sweeps.archives.tenant_kinds import TenantKinds
+from redrive.sweeps.archives.tenant_kinds import TenantKinds, TenantSchema
+from redrive.sweeps.archives.tenant_move_checks import check_new_key, refuse_open_holds
 from redrive.sweeps.database.archive_tables import ARCHIVE
 from redrive.sweeps.database.guard import stop_batches
 from redrive.sweeps.database.identifiers import uuid_notations
@@ -27,34 +29,42 @@ from redrive.sweeps.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_M
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TenantMoveReport(Record):
-    """The result of moving a tenant's archived records to another key."""
+    """The preview or result of moving a tenant's archived records to another key."""
 
     old: str
     new: str
+    preview: bool
+    """Whether nothing was changed."""
     records: Mapping[str, int]
-    """Number of moved records, by policy. It is empty if the old tenant had none."""
+    """Number of records that were moved or, in a preview, would be, by policy."""
+    existing_records: int
+    """Number of records that the new tenant already had. A merger with them cannot be reversed."""
+    shared_policies: tuple[str, ...]
+    """Policies without tenants that have archived records. Those records keep the old key."""
 
 
 class TenantMove:
     """One move, in every known database. The constructor checks it, and changes nothing."""
 
-    def __init__(self, known: KnownPolicies, old: str, new: str, policies: Collection[str] | None) -> None:
+    def __init__(
+        self, known: KnownPolicies, old: str | int | UUID, new: str | int | UUID, policies: Collection[str] | None
+    ) -> None:
+        old, new = (str(key) if isinstance(key, str | UUID) else tenant_name(key) for key in (old, new))
         _check_keys(old, new)
-        self._old, self._new, self._notations = old, new, sorted({old, *uuid_notations(old)})
-        self._selected = [ARCHIVE.c.tenant.in_(self._notations), ARCHIVE.c.records > 0]
-        if policies is not None:
-            self._selected.append(ARCHIVE.c.policy.in_(known.resolve_names(policies)))
-        if old == ALL_ROWS:  # the rows of a policy without tenants are stored under this name too
-            candidates = (*known.configured, *known.removed())
-            self._selected.append(ARCHIVE.c.policy.in_([name for name in candidates if known.policy(name).tenant]))
+        self._new, self._notations = new, _notations(old)
+        every_policy = [known.policy(name) for name in (*known.configured, *known.removed())]
+        without_tenants = [policy.name for policy in every_policy if policy.tenant is None]
+        # Their rows are stored under a name that a tenant may have too.
+        is_shared = sa.and_(ARCHIVE.c.tenant == ALL_ROWS, ARCHIVE.c.policy.in_(without_tenants))
+        names = {policy.name for policy in every_policy} if policies is None else known.resolve_names(policies)
+        candidates = [ARCHIVE.c.records > 0, ~is_shared, sa.true() if policies is None else ARCHIVE.c.policy.in_(names)]
+        self._selected = [*candidates, ARCHIVE.c.tenant.in_(self._notations)]
         targets, problems = known.databases()
         if problems:
             raise ConfigError(problems[0], param="cleanup", hint="nothing was moved; for details: redrive sweep check")
-        self._targets: list[SweptDatabase] = []
-        self.records = Counter[str]()
-        """The number of records to move, by policy."""
-        kinds = TenantKinds(known.configured.values(), old)
-        totals = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).where(*self._selected)
+        self._records: dict[SweptDatabase, Counter[str]] = {}
+        """The number of records to move, by policy, in each database that has an archive."""
+        kinds, existing, shared = TenantKinds(known.configured.values(), old), Counter[str](), Counter[str]()
         for target in targets:
             with target.read_transaction() as db:
                 kinds.read(db)
@@ -62,19 +72,38 @@ class TenantMove:
                     continue
                 if db.scalar(sa.select(sa.exists().where(*self._selected, ARCHIVE.c.linked_tenants.is_(None)))):
                     raise earlier_format_error(f"the archive of tenant {old!r}")
-                self._targets.append(target)
-                self.records |= Counter({name: int(count) for name, count in db.execute(totals.group_by("policy"))})
-        if policies is None and self.records and kinds.are_several():
+                self._records[target] = _count_records(db, *self._selected)
+                existing |= _count_records(db, *candidates, ARCHIVE.c.tenant.in_(_notations(new)))
+                shared |= _count_records(db, is_shared, ARCHIVE.c.records > 0)
+        records = {name: count for counts in self._records.values() for name, count in counts.items()}
+        if policies is None and kinds.are_several():
+            choices = ", ".join(sorted(records or names.difference(without_tenants)))
             raise InvalidInput(
                 f"{old!r} may fit several kinds of tenant, because the policies' tenant columns differ",
                 param="policies",
-                hint=f"pass --policy for each policy whose tenant has moved, among: {', '.join(sorted(self.records))}",
+                hint=f"pass --policy for each policy whose tenant has moved, among: {choices}",
             )
+        for target in targets:
+            with target.read_transaction() as db:
+                schema = TenantSchema.read(db, every_policy)
+                for name in self._records.get(target, ()):
+                    check_new_key(schema, name, new)
+                for policy in known.configured.values():
+                    if known.database_of(policy.name) is target:
+                        refuse_open_holds(schema, policy, names, old, new)
+        self.preview = TenantMoveReport(
+            old=old,
+            new=new,
+            preview=True,
+            records=dict(sorted(records.items())),
+            existing_records=existing.total(),
+            shared_policies=tuple(sorted(shared)),
+        )
 
     def run(self) -> TenantMoveReport:
         """Move the records, in one transaction per database."""
         moved = Counter[str]()
-        for target in self._targets:
+        for target in self._records:
             self._await_running_batches(target)
             with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
                 query = sa.select(ARCHIVE).where(*self._selected).order_by(ARCHIVE.c.number).with_for_update()
@@ -86,7 +115,7 @@ class TenantMove:
                     moved[batch.policy] += batch.records
                 if changes:
                     db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == sa.bindparam("batch")), changes)
-        return TenantMoveReport(old=self._old, new=self._new, records=dict(sorted(moved.items())))
+        return replace(self.preview, preview=False, records=dict(sorted(moved.items())))
 
     def _await_running_batches(self, target: SweptDatabase) -> None:
         """Wait for the batches that may still commit rows under the old key.
@@ -99,11 +128,20 @@ class TenantMove:
                 stop_batches(db, sweep)
 
 
+def _notations(key: str) -> list[str]:
+    return sorted({key, *uuid_notations(key)})
+
+
+def _count_records(db: sa.Connection, *conditions: sa.ColumnElement[bool]) -> Counter[str]:
+    """Count the records of some batches, by policy."""
+    totals = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).where(*conditions).group_by(ARCHIVE.c.policy)
+    return Counter({name: int(count) for name, count in db.execute(totals)})
+
+
 def _in_notation_of(stored: str, key: str) -> str:
-    """Write a UUID without hyphens if the stored one has none, because a restore writes it to the same column."""
+    """Write a UUID in the notation of the stored one, because a restore writes it to the same column."""
     with suppress(ValueError):
-        if stored == UUID(stored).hex:
-            return UUID(key).hex
+        return {UUID(stored).hex: UUID(key).hex, str(UUID(stored)): str(UUID(key))}.get(stored, key)
     return key
 
 
@@ -111,5 +149,7 @@ def _check_keys(old: str, new: str) -> None:
     for param, key in (("old", old), ("new", new)):
         if not key.strip() or key == NO_TENANT:
             raise InvalidInput(f"{key!r} is not a tenant's key", param=param, hint="use the tenant column's value")
+    if new != new.strip():
+        raise InvalidInput(f"{new!r} begins or ends with whitespace", param="new", hint="use the tenant column's value")
     if old == new:
         raise InvalidInput("the old and the new tenant are the same", param="new")

@@ -19,7 +19,7 @@ NO_TENANT: Final = "redrive.no-tenant"
 NO_TENANT_HINT: Final = 'set without_tenant = "sweep" in the policy to delete them, or "ignore" to keep them'
 PERMANENT_TENANTS_HINT: Final = (
     "if rows never change tenant, or you record each rename and merger with redrive sweep move-tenant OLD NEW,"
-    " set permanent_tenants = true in the policy"
+    " set permanent_tenants = true in the policy, which must have a tenant column"
 )
 
 

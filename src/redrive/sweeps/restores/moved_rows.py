@@ -8,9 +8,9 @@ from redrive.sweeps.archive_storage.archive_format import Part, RecordKey
 
 
 def with_current_tenant(
-    parts: Sequence[Part], tenant_columns: Mapping[str, str], former_keys: Collection[str], tenant: str
+    parts: Sequence[Part], tenant_columns: Mapping[str, set[str]], former_keys: Collection[str], tenant: str
 ) -> tuple[list[Part], dict[RecordKey, RecordKey]]:
-    """Replace the former keys in each table's tenant column.
+    """Replace the former keys in each table's tenant columns.
 
     Also returns the stored key of each record by its new one, which differs if the tenant column is part of it.
     """
@@ -22,8 +22,8 @@ def with_current_tenant(
 
     positions: list[list[int]] = []
     for part in parts:
-        column = tenant_columns.get(part.layout.table)
-        positions.append([index for index, name in enumerate(part.layout.columns) if name == column])
+        columns = tenant_columns[part.layout.table]
+        positions.append([index for index, name in enumerate(part.layout.columns) if name in columns])
     # The rows of other tables end with a copy of their record's key.
     key_indexes = {
         index

@@ -31,7 +31,6 @@ from redrive.sweeps.restores.restore_batch import BatchRestore
 from redrive.sweeps.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.sweeps.restores.restore_options import RestoreOptions
 from redrive.sweeps.restores.restore_schema import LiveSchema
-from redrive.sweeps.restores.row_tenants import TenantLocator
 from redrive.sweeps.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
     LONG_TIMEOUT_MS,
@@ -163,9 +162,6 @@ class Restore:
         check_resolved_tables(catalog, policy)
         options.check(catalog)
         self._schema = LiveSchema(catalog, policy, [*map(options.current_layout, layouts(db, sweep, tenants))], options)
-        locator = TenantLocator(catalog, policy)
-        paths = {table: locator.path(table) for table, columns in self._schema.columns.items() if columns}
-        self._tenant_columns = {table: path.column for table, path in paths.items() if path and not path.links}
         self._triggers = self._checked_triggers(db, self._schema.layouts).fired
         if not options.allow_incomplete:
             tables = {layout.table for layout in self._schema.layouts if layout.deleted}
@@ -294,7 +290,8 @@ class Restore:
         parts = [self._options.current_part(db, part) for part in stored.load(records)]
         stored_keys = {record: record for record in records}
         if header.linked_tenants:
-            parts, stored_keys = with_current_tenant(parts, self._tenant_columns, header.linked_tenants, header.tenant)
+            columns = self._schema.tenant_columns
+            parts, stored_keys = with_current_tenant(parts, columns, header.linked_tenants, header.tenant)
         page = BatchRestore(
             db, self._schema, header, parts, self._previewed, self._index, fires_triggers=fires_triggers
         )

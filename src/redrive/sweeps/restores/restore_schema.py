@@ -65,9 +65,10 @@ class LiveSchema:
         """The tenants of the live rows that a restore refers to or changes. Empty if they may be any tenant."""
         self.lacks_tenant_column = False
         """Whether tenants must be checked, but no policy shows where they are stored."""
+        locator = TenantLocator(catalog, replace(policy, table=options.rename_tables.get(policy.table, policy.table)))
+        self.tenant_columns = {table: locator.tenant_columns(table, names) for table, names in self.columns.items()}
+        """The columns in which a restore writes the new key of a tenant that has moved."""
         if not options.allow_cross_tenant:
-            swept_table = options.rename_tables.get(policy.table, policy.table)
-            locator = TenantLocator(catalog, replace(policy, table=swept_table))
             self.lacks_tenant_column = not locator.knows_tenants
             tables = {key.to for layout in layouts for key in self.other_parents(layout)}
             tables |= {layout.table for layout in layouts if not layout.deleted and self.columns[layout.table]}

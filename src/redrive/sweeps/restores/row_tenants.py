@@ -1,6 +1,6 @@
 """Find the tenant of a row in any table, so that a restore notices a key that another tenant has reused."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -9,6 +9,7 @@ from sqlalchemy.dialects import postgresql
 
 from redrive.errors import ConfigError
 from redrive.sweeps.archive_storage.archive_format import escape_colons, quote_identifier
+from redrive.sweeps.archives.tenant_kinds import TenantSchema, column_at
 from redrive.sweeps.catalog.graph import TableLink, TenantPath
 from redrive.sweeps.catalog.links import tenant_path
 from redrive.sweeps.catalog.references import SchemaCatalog
@@ -21,21 +22,35 @@ MAX_LINKS: Final = 4
 
 
 class TenantLocator:
-    """Locates tenants by the policies' ``tenant`` options, then by the column's name, then through owning rows."""
+    """Locates tenants by the policies' ``tenant`` options, then by the column's name, then through owning rows.
+
+    It ignores the columns of another kind of tenant, whose values cannot be compared with the policy's.
+    """
 
     def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         """Collect the ``tenant`` options of ``policy`` and of the other cleanup policies for the same database."""
-        self._catalog = catalog
+        sources = (policy, *(peer for peer in policy.peers if peer.database == policy.database))
+        self._catalog, self._policy = catalog, policy.name
+        self._schema = TenantSchema(catalog, sources)
         self._column: str | None = None
         """The first configured tenant column name, which is also looked for in other tables."""
         self._declared: dict[str, TenantPath] = {}
         """For each table that those options cover, the foreign keys that lead to its tenant column."""
-        for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
+        for source in sources:
             with suppress(ConfigError):  # the schema has changed since the policy was written
-                if (path := tenant_path(catalog, source)) is not None:
+                if (path := tenant_path(catalog, source)) and self._is_comparable(source.table, path):
                     self._column = self._column or path.column
                     for depth, table in enumerate((source.table, *(link.parent for link in path.links))):
                         self._declared.setdefault(table, TenantPath(path.links[depth:], path.column))
+
+    def _is_comparable(self, table: str, path: TenantPath) -> bool:
+        return not self._schema.has_other_tenants_than(
+            self._policy, column_at(self._catalog.canonical_name(table), path)
+        )
+
+    def tenant_columns(self, table: str, columns: Iterable[str]) -> set[str]:
+        """Return those of a table's columns that are known to contain the policy's kind of tenant."""
+        return {name for name in columns if self._schema.has_tenants_of(self._policy, (table, name))}
 
     @property
     def knows_tenants(self) -> bool:
@@ -52,8 +67,9 @@ class TenantLocator:
             for declared, path in self._declared.items():
                 if catalog.overlap(declared, name):
                     return TenantPath((*links, *path.links), path.column)
-            if self._column in catalog.columns(name) and (self._column,) != catalog.primary_key(name):
-                return TenantPath(links, str(self._column))
+            is_named = self._column in catalog.columns(name) and (self._column,) != catalog.primary_key(name)
+            if is_named and self._is_comparable(table, named := TenantPath(links, str(self._column))):
+                return named
             for key in catalog.of(name) if len(links) < MAX_LINKS else ():
                 if not catalog.resets(key) and all(key.to != visited for visited, _ in routes):
                     routes.append((key.to, (*links, TableLink(name, key.columns, key.to, key.referred))))

@@ -22,6 +22,7 @@ from redrive.sweeps.checks.hold_check import Problem
 from redrive.sweeps.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.sweeps.database.archive_tables import ARCHIVE, tables_for
 from redrive.sweeps.database.columns import TEXT
+from redrive.sweeps.database.tables import missing_columns
 from redrive.sweeps.policies.naming import STORAGE, matching_names
 from redrive.sweeps.policies.policy import AfterDelete, RetentionPolicy
 from redrive.sweeps.policies.scope import PERMANENT_TENANTS_HINT
@@ -56,6 +57,7 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, rows)
         problems += _tenant_warnings(rows)
+        problems += run_if_permitted(_lost_parent_warnings, catalog, rows)
     problems += run_if_permitted(_undeclared_reuse, catalog, rows)
     problems += run_if_permitted(_reuse_warnings, catalog, rows)
     problems += run_if_permitted(_missing_job_warnings, catalog, rows)
@@ -75,6 +77,15 @@ def _tenant_warnings(rows: Rows) -> Iterator[Problem]:
     if policy.permanent_tenants is None and rows.conditions.by_source:
         message = "every tenant's holds and pauses keep all archived rows, because the rows may have changed tenant"
         yield False, message, f"{PERMANENT_TENANTS_HINT}; otherwise set it to false"
+
+
+def _lost_parent_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report the records of a policy without tenants that any hold keeps, which may never end."""
+    kept = sa.select(sa.func.sum(ARCHIVE.c.held_by_other_tenants))
+    kept = kept.where(ARCHIVE.c.policy == rows.policy.name, ARCHIVE.c.held > 0)
+    if rows.policy.tenant is None and not missing_columns(catalog.db, [ARCHIVE]) and (count := catalog.db.scalar(kept)):
+        message = f"archived records whose parent was deleted, which any hold on the parent's table keeps: {count:,}"
+        yield False, message, "the parent may have been merged into a held one; if it is the tenant, name it in tenant"
 
 
 def _undeclared_reuse(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
