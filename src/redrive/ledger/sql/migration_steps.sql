@@ -83,7 +83,8 @@ BEGIN
     EXECUTE format('DROP FUNCTION %s', pair.predecessor);
   END LOOP;
   -- These have no single successor. Only other functions called them.
-  DROP FUNCTION IF EXISTS {schema}.canonical_value, {schema}.without_nul, {schema}.check_size;
+  DROP FUNCTION IF EXISTS {schema}.canonical_value, {schema}.without_nul, {schema}.check_size,
+    {schema}.explain_unsent;
 END
 $$
 
