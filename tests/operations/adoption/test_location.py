@@ -263,3 +263,18 @@ def test_earlier_format_records_its_location_when_it_is_migrated(url, request):
         assert app.declare_original().state == "unchanged"
     with copy_of(url, request) as copy_url, Redrive(copy_url, environment=environment) as copy:
         assert copy.declare_original().state == "preview"
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+def test_earlier_format_is_not_migrated_by_a_declaration_and_can_be_adopted(url):
+    """There is no test clock here, because it would replace the ledger's own time."""
+    stored.load("1.0.0rc2.dev0+244cc2f", url)
+    pending = opening.pending_migrations(url).todo
+
+    with Redrive(url) as app:
+        assert app.declare_original(reason="rollback").state == "unchanged"
+    assert opening.pending_migrations(url).todo == pending
+
+    with Redrive(url, environment="staging") as staging:
+        assert staging.adopt_ledger("development", force=True, reason="rehearsal").state == "done"

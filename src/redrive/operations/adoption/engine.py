@@ -86,7 +86,7 @@ class EnvironmentChanger:
     def declare_original(self) -> EnvironmentChange:
         """Record the ledger's present location, and keep its work and its ID."""
         migrations = self._check_request()
-        if self._is_copy is False:
+        if not self._is_copy:  # an earlier release's ledger stays unmigrated, because this may be a rollback
             return replace(self._report(migrations), state="unchanged", migrations=0)
         guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
 

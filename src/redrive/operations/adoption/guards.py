@@ -60,7 +60,9 @@ def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, prog
     timer = clock or (lambda: time.monotonic_ns() // 1000)
     is_known_copy = read_is_copy(url)
     with opening.unchecked_reader(url) as tx:
-        since = (clock() if clock else ledger_now(tx, wall_us())) - SILENCE_US
+        # An unmigrated SQLite ledger stores its time elsewhere. The host's time is never later, so it misses no worker.
+        now = wall_us() if tx.dialect == "sqlite" else ledger_now(tx, wall_us())
+        since = (clock() if clock else now) - SILENCE_US
         baseline = HeartbeatBaseline(since, _read_heartbeats(tx, since))
         if is_known_copy or not baseline.heartbeats:
             return baseline
