@@ -23,14 +23,12 @@ from typing import Any, Final
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role, require_permission
 from redrive.domain.internal import NO_OWNER
-from redrive.domain.selectors import refuse_missing
+from redrive.domain.selectors import PER_TENANT_FILTERS, refuse_missing
 from redrive.domain.values import check_label, check_reason, tenant_name
 from redrive.errors import Forbidden
 from redrive.process.argument_types import parameter_names, reports_wrong_types, require_type
 from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.access.request import refuse_unknown_options, request_fields
-
-_PER_TENANT_SELECTORS: Final = ("key", "event_id", "lock", "sequence")
 
 
 class AccessPartition(enum.IntEnum):
@@ -159,7 +157,7 @@ class Operation:
             return
         if self.needs_tenant and not arguments.get("internal"):  # an internal destination has no tenant
             require_tenant(DEFAULT_TENANT, self.action)
-        if "deliveries" in self.selectors and not selectors.keys().isdisjoint(_PER_TENANT_SELECTORS):
+        if "deliveries" in self.selectors and not selectors.keys().isdisjoint(PER_TENANT_FILTERS):
             require_tenant(DEFAULT_TENANT, f"{self.action} by a key that other tenants may also use")
 
     def authorize(self, actor: str | None) -> None:

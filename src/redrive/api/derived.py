@@ -96,8 +96,7 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
         if request.is_per_tenant:
             service = service(read_tenant(sent, caller))
         arguments = request.read(sent, caller)
-        may_duplicate = route.idempotent_with is not None or request.is_per_tenant
-        with non_idempotent_write(repeatable=not may_duplicate or request.is_safe_to_repeat(arguments)):
+        with non_idempotent_write(repeatable=request.is_safe_to_repeat(arguments)):
             result = _call(method, service, sent, {**arguments, "actor": caller.actor})
         if (page := _to_page(result, method, sent)) is not None:
             return page

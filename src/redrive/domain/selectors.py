@@ -15,6 +15,9 @@ _MAX_SELECTOR_LENGTH = 32_768
 OMITTED: Final[Any] = ...
 """The default of an argument for which None would be a value, or a mistake."""
 
+PER_TENANT_FILTERS: Final = ("key", "event_id", "lock", "sequence")
+"""The filters whose values identify work only within one tenant."""
+
 
 class ExplicitEmpty(str):
     """An empty string that was chosen deliberately, unlike the value of an unset variable."""

@@ -2,14 +2,14 @@
 
 import contextlib
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from redrive.domain.actor import within_tenant
 from redrive.domain.delivery import Disposition
 from redrive.domain.filters import FILTER_NAMES, NamedTask
-from redrive.domain.selectors import OMITTED, refuse_missing
+from redrive.domain.selectors import OMITTED, PER_TENANT_FILTERS, refuse_missing
 from redrive.domain.values import duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter, Parameter, to_filter_value
@@ -41,6 +41,17 @@ def read_target(deliveries: str | Iterable[str], options: Mapping[str, Any], act
     for name in filters:
         raise InvalidInput(f"`{name}` does not apply to an ID", param=name, hint=f"remove `{name}`")
     return Target(check_ids(deliveries), {}, actor)
+
+
+def refuse_shared_key(filters: Collection[str], find_tenants: Callable[[], Collection[str]]) -> None:
+    """Raise :class:`InvalidInput` if one of the named filters is a tenant's own key, and several tenants match."""
+    name = next((name for name in PER_TENANT_FILTERS if name in filters), None)
+    if name is not None and "tenant" not in filters and len(tenants := sorted(find_tenants())) > 1:
+        raise InvalidInput(
+            f"`{name}` is ambiguous: it matches tenants {', '.join(tenants[:10])}{' and others' * (len(tenants) > 10)}",
+            param="tenant",
+            hint="pass `tenant`, or review a preview and pass it as `seen` to act on all of them",
+        )
 
 
 def check_ids(ids: str | Iterable[str]) -> tuple[str, ...]:

@@ -213,3 +213,32 @@ def test_client_cli_and_console_can_backfill_events_that_were_already_received(s
     assert browser.post(html.unescape(action), data=form).status_code == 200
     scenario.release()
     assert [plan.delivered for plan in scenario.app.plans.list()] == [8]
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_backfill_excludes_an_event_whose_delivery_to_the_same_url_was_cancelled(
+    scenario: ConsoleRig, is_dead: bool
+) -> None:
+    add_destination(scenario, "billing")
+    cancelled, _ = scenario.publish(2)
+    if is_dead:
+        scenario.work(INVALID)
+    scenario.app.cancel(cancelled, reason="sent by mistake")
+    scenario.desk.pass_time(SECOND)
+    scenario.app.destinations.remove("billing", tenant="acme", reason="mistake")
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (1, {"closed": 1})
+    add_destination(scenario, "archive", "https://example.org/hooks")
+    assert scenario.app.preview_resend(**BACKFILL | {"destination": "archive"}).selected == 2
+
+
+def test_planned_backfill_skips_an_event_that_is_then_cancelled_for_the_same_url(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "invoices")
+    (delivery,) = scenario.publish()
+    scenario.work(INVALID)
+    add_destination(scenario, "billing")
+    plan = scenario.app.resend(**BACKFILL, reason="moved")
+    scenario.app.cancel(delivery, reason="sent by mistake")
+    scenario.release()
+    view = scenario.app.plans.show(plan.id)
+    assert (view.selected, view.delivered, view.skipped) == (1, 0, 1)

@@ -144,6 +144,9 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, *, is_starting
             f"the recovery will {verb} it for all its deliveries" if preview.resume else f"to {verb} it, pass --resume"
         )
         output.line(verbatim(f"{block.label} was {block.state} {when(block.since_at)} ({block.reason}); {outcome}"))
+    for block in preview.remaining_blocks:
+        cause = f"{block.label} was {block.state} {when(block.since_at)} ({block.reason})"
+        output.line(verbatim(f"{cause}, and remains so; to resume all its deliveries, run: {block.command}"))
     pace = "" if retry.last_due_at is None else f" at {retry.rate}; the last is due {when(retry.last_due_at)}"
     if retry.count or retry.skipped:
         action = "to retry" if is_starting else "would be retried"

@@ -69,15 +69,6 @@ def find_held(tx: Tx, seqs: Collection[int]) -> set[int]:
     return {seq for (seq,) in tx.rows(sql("withdrawal_held"), (int_array(tx, seqs),))} if seqs else set()
 
 
-def cancelled_events(tx: Tx, destination: str, event_seqs: Collection[int]) -> set[int]:
-    """Return the events whose delivery to a destination a user has cancelled.
-
-    Halting a resend and unsubscribing also cancel deliveries, but resuming and subscribing again undo those decisions.
-    """
-    params = (int_array(tx, event_seqs), destination)
-    return {event_seq for (event_seq,) in tx.rows(sql("withdrawal_cancelled_events"), params)}
-
-
 def _claimed_elsewhere(
     tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], replay_number: int | None
 ) -> set[int]:

@@ -11,7 +11,6 @@ from redrive.domain.identity import to_text, webhook_delivery_id
 from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.domain.recovery import CORRECTION_KEY_PREFIX, ExclusionReason
 from redrive.domain.sensitive import ENCRYPTED_TYPE
-from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.filters import (
@@ -21,8 +20,9 @@ from redrive.ledger.queries.filters import (
     keys_between,
     time_range_clauses,
 )
+from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.queries.schema import delivery, event, fetch, identity, state
-from redrive.ledger.tables.destinations import is_endpoint
+from redrive.ledger.tables.destinations import DestinationRow, is_endpoint
 from redrive.ledger.tx import Tx
 
 _PAGE_SIZE: Final = 500
@@ -52,8 +52,9 @@ class MatchingEvent(NamedTuple):
         return ExclusionReason.CLOSED if self.was_cancelled else None
 
 
-def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[MatchingEvent]:
+def backfill(tx: Tx, filters: DeliveryFilter, target: DestinationRow) -> Iterator[MatchingEvent]:
     """Yield a tenant's events that match the filters for type, key and time, newest first. Omit its jobs."""
+    tenant, destination, receipts = target.tenant, target.destination_id, Receipts(tx, target)
     e, d = event.c, delivery.c
     disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
     sent_count = sa.select(sa.func.count()).where(
@@ -87,7 +88,7 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         ids = [webhook_delivery_id(tenant, bytes(row[1]), destination) for row in rows]
         identity_query = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
         purged_ids = {bytes(raw_id) for raw_id, purged_at in fetch(tx, identity_query) if purged_at is not None}
-        cancelled = cancelled_events(tx, destination, [event_seq for event_seq, *_ in rows])
+        cancelled = receipts.cancelled_events([event_seq for event_seq, *_ in rows])
         for delivery_id, row in zip(ids, rows, strict=True):
             event_seq, raw_id, event_type, accepted_at, lacks_payload, delayed_until, event_channels, count = row
             yield MatchingEvent(

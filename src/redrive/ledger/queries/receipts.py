@@ -17,7 +17,7 @@ from redrive.ledger.queries import ambiguity
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _PENDING: Final = (Disposition.WAITING, Disposition.LEASED)
@@ -83,7 +83,7 @@ class Receipts:
 
     def __init__(self, tx: Tx, destination: DestinationRow) -> None:
         """Find the tenant's other destinations (siblings) that have this URL, or once had a URL on the same server."""
-        self._tx = tx
+        self._tx, self._destination = tx, destination
         address = _parse_address(destination.url)
         earlier_urls: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
         for destination_id, at, old_settings in tx.rows(sql("resend_url_changes"), (destination.tenant,)):
@@ -99,6 +99,18 @@ class Receipts:
             for sibling in siblings
             if sibling.has_same_url or any(same_server for _, same_server in sibling.earlier_urls)
         ]
+
+    def cancelled_events(self, event_seqs: Collection[int]) -> set[int]:
+        """Return the events whose delivery to this URL a user has cancelled, through any of the tenant's destinations.
+
+        Halting a resend, unsubscribing and removing a destination also cancel deliveries. Resuming, subscribing and
+        adding it again undo those decisions.
+        """
+        cancelled = set[int]()
+        for row in (self._destination, *(sibling.row for sibling in self._siblings if sibling.has_same_url)):
+            params = (int_array(self._tx, event_seqs), row.destination_id, row.disabled_at if row.removed else None)
+            cancelled.update(seq for (seq,) in self._tx.rows(sql("withdrawal_cancelled_events"), params))
+        return cancelled
 
     def verdicts(self, events: Collection[str]) -> dict[str, EffectVerdict]:
         """Return whether another destination (sibling) sent each event, given by ``evt_`` ID, to the same URL.

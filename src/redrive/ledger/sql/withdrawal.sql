@@ -46,10 +46,11 @@ WHERE (SELECT coalesce(
 
 -- name: withdrawal_cancelled_events
 -- A worker that completes a requested cancellation records no actor.
--- $1 event seqs $2 destination
+-- $1 event seqs $2 destination $3 the time of its removal, or NULL
 SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)
 WHERE (SELECT count(*) FROM {schema}.delivery d
        WHERE d.event_seq = j.value AND d.destination || '' = $2::text
          AND (SELECT count(*) FROM {schema}.transition t
-              WHERE t.seq = d.seq AND t.kind IN ('cancelled', 'cancel_requested') AND t.actor IS NOT NULL
+              WHERE t.seq = d.seq AND t.kind IN ('cancelled', 'cancel_requested', 'discarded') AND t.actor IS NOT NULL
+                AND (t.kind = 'discarded' OR $3::bigint IS NULL OR t.at < $3::bigint)
                 AND {transition_code} NOT IN ('unsubscribed', 'replay_stopped')) > 0) > 0

@@ -10,6 +10,7 @@ from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.cancel.cancellation import select_cancellation
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport, SeenCancellation
+lazy from redrive.operations.filtering import refuse_shared_key
 
 
 class CancelOptions(UnfinishedOptions, total=False):
@@ -61,12 +62,16 @@ class CancelMixin(OperationHost):
             **options: Filters such as ``event_type="order.paid"`` or ``until="1d"``, and the other options.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None. Without ``seen``, also
+                raised if ``key``, ``event_id``, ``lock`` or ``sequence`` matches several tenants.
             NotFound: An ID, or a name in the filters, is unknown. Nothing is changed.
             Conflict: The single delivery has finished, the selection has changed since ``seen``, or closing the dead
                 letters needs approval. With ``resolved``, also raised afterwards if a listed delivery is pending.
         """
-        return select_cancellation(self._apis, deliveries, options, actor, seen).apply(reason)
+        cancellation = select_cancellation(self._apis, deliveries, options, actor, seen)
+        if seen is None:
+            refuse_shared_key(options, lambda: cancellation.preview().summary.tenants)
+        return cancellation.apply(reason)
 
     @operation(
         Role.OPERATOR,

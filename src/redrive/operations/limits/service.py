@@ -136,7 +136,7 @@ class Limits:
         texts = Insight(self._ledger).describe_blocks(views, now, actor=actor)
         return [BlockedScope(view.kind, view.name, text) for view, text in zip(views, texts, strict=True) if text]
 
-    @operation(Role.OPERATOR, "set limits", route=post("/limits", "set_limit", removes_with="without"))
+    @operation(Role.OPERATOR, "set limits", route=post("/limits", "set_limit", removes_with="without", idempotent=True))
     def set(
         self,
         gate: Gate,

@@ -22,7 +22,8 @@ class RecoveryOptions(FilterOptions, total=False):
         allow_in_doubt: Include every dead letter that may have taken effect. Check with the receiver first.
         generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
         rate: Rate of the retries, and of the replay. Defaults to ``10/s``, or the actor's maximum if that is lower.
-        resume: First resume the handler, tenant and destination that the filters name, and enable the destination.
+        resume: First resume the selected handler, tenant or destination, and enable the destination. A pause that also
+            covers other work remains, and so does an endpoint's disabling by its customer.
         attended: A person has confirmed this recovery, so deliveries that failed in an earlier replay need no evidence
             of a fix.
     """

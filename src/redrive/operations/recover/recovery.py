@@ -29,12 +29,12 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
-from redrive.operations.bulk.candidates import Deliveries, batches, describe, to_waiting_filter
+from redrive.operations.bulk.candidates import Deliveries, batches, describe, load, to_waiting_filter
 from redrive.operations.bulk.report import BulkReport
 from redrive.operations.bulk.run import selection_time
 from redrive.operations.context import ManagementApis, sole_id
 from redrive.operations.dead_letters.selected import dead_between
-from redrive.operations.filtering import Target, read_target, to_filter_fields
+from redrive.operations.filtering import Target, read_target, refuse_shared_key, to_filter_fields
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
 from redrive.operations.replays.access import check_person
@@ -67,7 +67,7 @@ class Recovery:
         self._resume: bool = options.get("resume", False)
         self._attended: bool = options.get("attended", False)
         target = read_target(deliveries, options, actor)
-        self._actor = target.actor
+        self._actor, self._filters = target.actor, target.filters
         selection = _select(services, target, options)
         self._selection = self._ledger.read_sync(lambda tx: restrict_selection(tx, selection, target.actor))
         self._pacing = Pacing(retry_rate(self._rules, options.get("rate"), target.actor))
@@ -99,6 +99,8 @@ class Recovery:
                 param="digest",
                 hint="nothing was changed; review a new preview and confirm it",
             )
+        if seen is None:
+            refuse_shared_key(self._filters, lambda: {*preview.replay.tenants, *self._waiting_tenants(preview)})
         self._check_replay(preview.replay)
         result = self._apply(preview, reason)
         self._record(preview.digest, result, reason)
@@ -116,9 +118,10 @@ class Recovery:
         """Preview the parts that the digest covers. Waiting deliveries are omitted, because they change constantly."""
         selection, actor, resume = self._selection, self._actor, self._resume
         now = self._ledger.estimate()
-        blocks: tuple[RecoveryBlock, ...] = ()
+        found = []
         if not selection.deliveries:  # IDs name no scope to resume
-            blocks = self._ledger.read_sync(lambda tx: tuple(find_blocks(tx, now, selection.filter, actor)))
+            found = self._ledger.read_sync(lambda tx: list(find_blocks(tx, now, selection.filter, actor)))
+        blocks = tuple(block for block, may_lift in found if may_lift)
         lifted = LiftedBlocks.of(blocks) if resume else NOTHING_LIFTED
         replay = build_preview(self._ledger, dead_between(selection, None, selected_at + 1), actor, lifted=lifted)
         replay = replace(replay, left_out=_without(replay.left_out, ExclusionReason.UNDER_WAY))  # these are retried
@@ -132,12 +135,19 @@ class Recovery:
         breakers = self._ledger.read_sync(lambda tx: _open_breakers(tx, now, targets, actor))
         lifted_blocks = [(block.state, block.kind, block.name, block.since_at) for block in blocks if resume]
         digest = _hash(selected_at, replay.digest, lifted_blocks, needs_approval)
-        return RecoveryPreview(
+        preview = RecoveryPreview(
             selected_at, digest, BulkReport(selected_at), replay, blocks, resume, breakers, needs_approval, None
         )
+        return replace(preview, remaining_blocks=tuple(block for block, may_lift in found if not may_lift))
 
     def _has_waiting(self, selected_at: int) -> bool:
         return any(batches(self._ledger, _retry_selection(self._selection), self._actor, selected_at))
+
+    def _waiting_tenants(self, preview: RecoveryPreview) -> set[str]:
+        tenants = set[str]()
+        for seqs in batches(self._ledger, _retry_selection(self._selection), self._actor, preview.selected_at):
+            tenants.update(row.tenant for row in self._ledger.read_sync(partial(load, seqs=seqs, actor=self._actor)))
+        return tenants
 
     def _check_replay(self, replay: PlanPreview) -> None:
         """Raise the error with which ``Plans.create`` would refuse to start the replay."""
@@ -179,6 +189,7 @@ class Recovery:
             left_out=sum(left_out.values()),
             left_out_reasons=left_out,
             newly_dead=newly_dead,
+            remaining_blocks=preview.remaining_blocks,
         )
 
     def _retry(self, preview: RecoveryPreview, reason: str | None = None) -> BulkReport:

@@ -37,7 +37,7 @@ class RecoveryPreview(SeenRecovery):
     replay: PlanPreview
     """The dead letters that would be replayed."""
     blocks: tuple[RecoveryBlock, ...]
-    """Pauses and disabled destinations that the filters name and that the user may lift."""
+    """Pauses and disabled destinations that ``resume`` lifts: those that are no wider than the selection."""
     resume: bool
     """Whether the recovery lifts ``blocks``, and the counts assume so."""
     breakers: tuple[str, ...]
@@ -48,6 +48,8 @@ class RecoveryPreview(SeenRecovery):
     """Why the replay, and with it the whole recovery, would be refused. None if it is allowed."""
     handler: str | None = None
     """The handler that the filters or the failure group name, if any."""
+    remaining_blocks: tuple[RecoveryBlock, ...] = ()
+    """Blocks that ``resume`` leaves, because they also cover other work or a customer disabled the endpoint."""
 
     @property
     def has_effect(self) -> bool:
@@ -82,6 +84,8 @@ class RecoveryReport(Record):
     """Whether the same user had already confirmed this preview. If so, this is the first result and nothing changed."""
     left_out_reasons: Mapping[str, int] = field(default_factory=dict, hash=False)
     """``left_out`` by reason, such as ``paused`` (pass ``resume=True``) or ``in_doubt`` (see ``allow_in_doubt``)."""
+    remaining_blocks: tuple[RecoveryBlock, ...] = ()
+    """Blocks that ``resume`` leaves, each with the command that lifts it. Empty if ``repeated`` is set."""
 
     @property
     def errbacks_run(self) -> int:

@@ -24,7 +24,6 @@ from redrive.domain.sensitive import is_encrypted
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.lifecycle.continuation import find_continuations
-from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
@@ -136,7 +135,7 @@ class _Targets:
         """Start empty caches, keyed by destination ID, for checking which destinations may get a resent event."""
         self._tx = tx
         self._selection = selection
-        self._receipts: dict[str, Receipts] = {}
+        self._receipts = cache(lambda destination: Receipts(tx, self.rows[destination]))
         """Deliveries that reached the same URL through the tenant's other destinations."""
         self.rows: dict[str, DestinationRow] = {}
         self._subscriptions = Subscriptions(tx)
@@ -171,11 +170,9 @@ class _Targets:
         """Return the reason to exclude a backfilled event that the receiver got through another destination."""
         if self._selection.get("include_received"):
             return None
-        if copy.destination not in self._receipts:
-            self._receipts[copy.destination] = Receipts(self._tx, self.rows[copy.destination])
         if copy.event not in self._verdicts:
             events = {copy.event, *(match.copy.event for match in self._upcoming if match.excluded is None)}
-            self._verdicts = self._receipts[copy.destination].verdicts(events)
+            self._verdicts = self._receipts(copy.destination).verdicts(events)
         verdict = self._verdicts.pop(copy.event)
         if verdict is EffectVerdict.IN_DOUBT and not self._selection.get("doubts_settled"):
             return ExclusionReason.IN_DOUBT
@@ -189,9 +186,11 @@ class _Targets:
         # A backfill, whose items have no original delivery, sends only events that the destination never got.
         if copy.original is None and event.has_delivery:
             return ExclusionReason.ALREADY_SENT
-        if copy.original is None and cancelled_events(self._tx, copy.destination, [event.seq]):
+        if reason := self.exclusion_reason(copy, event.event_type, event.channels if copy.original is None else None):
+            return reason
+        if copy.original is None and self._receipts(copy.destination).cancelled_events([event.seq]):
             return ExclusionReason.CLOSED
-        return self.exclusion_reason(copy, event.event_type, event.channels if copy.original is None else None) or event
+        return event
 
 
 def digest(copies: Iterable[ResendItem]) -> str:
@@ -293,7 +292,7 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         until=selection.until,
     )
     if selection.backfill and target is not None:
-        for event in events.backfill(tx, filters, target.tenant, target.destination_id):
+        for event in events.backfill(tx, filters, target):
             copy = ResendItem(event.id, target.destination_id, None)
             exclusion = event.exclusion or (ExclusionReason.NOT_DUE if (event.delayed_until or 0) > now else None)
             yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion, channels=event.channels)

@@ -11,6 +11,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.tables.replay_plans import ReplayView
+lazy from redrive.operations.filtering import refuse_shared_key
 lazy from redrive.operations.replays.pacing import Pacing
 lazy from redrive.operations.replays.planner import ReplayPlanner
 lazy from redrive.operations.replays.preview import PlanPreview, SeenPlan
@@ -91,7 +92,10 @@ class ResendMixin(OperationHost):
         pacing = Pacing.from_options(
             {"rate": rate, "canary": canary, "halt_percent": halt_percent, "attempts": attempts}
         )
-        return ReplayPlanner(self._apis.ledger, self._apis.recovery).create(
+        planner = ReplayPlanner(self._apis.ledger, self._apis.recovery)
+        if seen is None:
+            refuse_shared_key(options, lambda: planner.preview(events, actor).tenants)
+        return planner.create(
             events, reason=reason, actor=actor, pacing=pacing, seen=seen, start=start, attended=attended
         )
 

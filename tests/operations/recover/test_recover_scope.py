@@ -1,0 +1,106 @@
+"""An action changes nothing that is wider than its selection."""
+
+import re
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.cli_rig import ok
+from tests.support.console_rig import BUSY, INVALID, OK, SECOND, ConsoleRig, console_rig
+from tests.support.reads_support import LEDGERS, ledger_location
+from tests.support.recovery_rig import SLOW, fail_webhooks
+
+from redrive import InvalidInput
+
+CRM = {"tenant": "acme", "destination": "crm"}
+WEBHOOKS = {"handler": "webhook"}
+
+
+@pytest.fixture(params=LEDGERS)
+def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(ledger_location(request, tmp_path)) as instance:
+        instance.destination("crm", policy=SLOW)
+        yield instance
+
+
+@pytest.mark.parametrize(
+    ("paused", "selection", "command"),
+    [
+        (WEBHOOKS, CRM | WEBHOOKS, "--handler webhook"),
+        (WEBHOOKS, CRM, "--handler webhook"),
+        (WEBHOOKS, WEBHOOKS | {"tenant": "acme"}, "--handler webhook"),
+        (WEBHOOKS, WEBHOOKS | {"event_type": "lease.paid"}, "--handler webhook"),
+        ({"tenant": "acme"}, CRM, "--tenant acme"),
+        (WEBHOOKS, WEBHOOKS | {"status": BUSY.status}, None),
+        (CRM, CRM | WEBHOOKS, None),
+    ],
+)
+def test_recovery_ends_only_a_pause_that_is_no_wider_than_its_selection(
+    rig: ConsoleRig, paused: dict[str, Any], selection: dict[str, Any], command: str | None
+) -> None:
+    fail_webhooks(rig)
+    rig.app.pause(**paused, reason="incident")
+    report = rig.app.recover(**selection, resume=True, reason="fixed")
+    commands = [block.command for block in report.remaining_blocks]
+    assert commands == ([f"redrive resume {command} --reason fixed"] if command else [])
+    assert (len(rig.app.list_pauses()), report.retried) == ((1, 0) if command else (0, 2))
+
+
+def test_recovery_does_not_enable_an_endpoint_that_its_customer_disabled(rig: ConsoleRig) -> None:
+    endpoints = rig.app.endpoints("zoe")
+    endpoint = endpoints.create("https://example.com/zoe")
+    fail_webhooks(rig, "zoe")
+    rig.app.pause(destination=endpoint.id, reason="maintenance")
+    endpoints.disable(endpoint)
+    report = rig.app.recover(destination=endpoint.id, resume=True, reason="done")
+    (block,) = report.remaining_blocks
+    assert (block.state, block.name, list(rig.app.list_pauses())) == ("disabled", endpoint.id, [])
+    assert not rig.app.destinations.get(endpoint.id).enabled
+
+
+def test_command_and_console_show_the_command_of_a_wider_pause(rig: ConsoleRig) -> None:
+    fail_webhooks(rig, dead=0)
+    rig.app.pause(**WEBHOOKS, reason="incident")
+    command = "redrive resume --handler webhook --reason fixed"
+    assert command in ok("recover", "--destination", "crm", "--resume", "--ledger", rig.desk.url).out
+    page = rig.browser("ann").get("/recover", params={"destination": rig.ids["crm"]})
+    assert command in re.sub("<[^>]*>", "", page.text)
+
+
+@pytest.mark.parametrize(
+    ("action", "outcome"),
+    [("cancel", BUSY), ("cancel_dead", INVALID), ("recover", BUSY), ("recover", INVALID), ("resend", OK)],
+)
+def test_event_id_of_several_tenants_is_refused_without_a_tenant_or_preview(
+    rig: ConsoleRig, action: str, outcome: Any
+) -> None:
+    app = rig.app
+    rig.destination("erp", "zoe", policy=SLOW)
+    for tenant, event_id in (("acme", "shared"), ("zoe", "shared"), ("zoe", "own")):
+        app.publish("lease.paid", {}, event_id=event_id, tenant=tenant)
+    rig.work(outcome)
+    rig.desk.pass_time(2 * SECOND)
+    act, preview = {
+        "cancel": (app.cancel, app.preview_cancellation),
+        "cancel_dead": (partial(app.cancel, dead=True), partial(app.preview_cancellation, dead=True)),
+        "recover": (app.recover, app.preview_recovery),
+        "resend": (app.resend, app.preview_resend),
+    }[action]
+    seen = preview(event_id="shared")
+    with pytest.raises(InvalidInput, match="acme, zoe") as refusal:
+        act(event_id="shared", reason="order withdrawn")
+    assert refusal.value.param == "tenant"
+    assert preview(event_id="shared") == seen
+    act(event_id="own", reason="order withdrawn")
+    act(event_id="shared", seen=seen, reason="order withdrawn")
+
+
+@pytest.mark.parametrize("name", ["key", "lock", "sequence"])
+def test_job_key_of_several_tenants_is_cancelled_only_with_a_tenant(rig: ConsoleRig, name: str) -> None:
+    for tenant in ("acme", "zoe"):
+        rig.app.enqueue("ship", {}, tenant=tenant, policy=SLOW, **{"key": tenant, name: "order-1"})
+    with pytest.raises(InvalidInput, match="ambiguous"):
+        rig.app.cancel(**{name: "order-1"}, reason="withdrawn")
+    assert rig.app.cancel(**{name: "order-1"}, tenant="zoe", reason="withdrawn").cancelled == 1
