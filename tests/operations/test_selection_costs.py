@@ -106,7 +106,7 @@ def test_backfill_reads_a_page_of_receipts_at_once(app, monkeypatch, cancelled):
     for number in range(EVENTS):
         app.publish("order.paid", {}, event_id=number)
     if cancelled:  # the attempts then decide whether the receiver has an event
-        app.cancel(destination="old", reason="moved")
+        app.destinations.remove("old", reason="moved")
     app.destinations.add("new", SETTINGS)
     previews = []
     count = count_statements(lambda: previews.append(app.preview_resend(destination="new", backfill=True)), monkeypatch)

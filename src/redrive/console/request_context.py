@@ -32,6 +32,7 @@ from redrive.hints import current_hints
 from redrive.ledger.records import Count, PauseView
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.pause.pausing import Pausing
+from redrive.operations.replays.preview_text import jobs_label
 lazy from redrive.app import Redrive
 
 _ALL_MEANS_UNSET: Final = frozenset(
@@ -360,6 +361,7 @@ class UserContext(RequestContext):
             doubted=self.count_ambiguous,
             repeats_at=self.count_duplicate_reports,
             targets=self.describe_destinations,
+            jobs_label=jobs_label,
             choices=self.tenant_choices,
             looks_at=self.tenant,
             pauses=pauses,
@@ -400,4 +402,5 @@ def plan_destinations(view: ReplayView) -> set[str]:
     if view.copies_messages:
         return set(view.shown["destinations"])
     # view.shown is the plan's stored preview, in which "again" counts a group's deliveries to replay.
-    return {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
+    jobs = jobs_label(view.shown.get("destinations", ()))
+    return {group["destination"] or jobs for group in view.shown.get("groups", ()) if group["again"]}

@@ -66,3 +66,21 @@ def test_only_a_jobs_own_handle_closes_its_dead_letter_without_approval(tmp_path
         assert f"approve-discard {approved.delivery_id}" in refusal.value.hint
         app.dead_letters.approve_discard(Selection(deliveries=(approved.delivery_id,)), actor="bob", **WHY)
         assert app.cancel(approved.delivery_id, actor="ann", **WHY).cancelled == 1
+
+
+def test_filter_reports_the_matching_events_that_a_resend_has_yet_to_send(testbed, backend):
+    delivered = testbed.publish(3)
+    testbed.work()
+    resend = backend.resend(delivered, reason="lost")
+    report = backend.cancel(tenant="acme", **WHY)
+    assert (report.cancelled, report.skipped, report.summary.resends) == (0, {"unsent": 3}, {resend.id: 3})
+    assert resend.id in report.summary.skips()[0][1]
+    for filters, count in (
+        ({"event_id": f"E-{testbed.events}"}, 1),
+        ({"destination": "crm", "handler": "webhook"}, 3),
+        ({"event_type": "lease.ended"}, 0),
+        ({"status": 503}, 0),
+    ):
+        assert backend.preview_cancellation(**filters).summary.skipped.get("unsent", 0) == count
+    backend.cancel(resend.id, **WHY)
+    assert backend.cancel(tenant="acme", **WHY).skipped == {}

@@ -9,10 +9,12 @@ from typing import Any
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import BUSY, INVALID, OK, SECOND, ConsoleRig, console_rig
+from tests.support.endpoints_rig import saas_rig
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.recovery_rig import SLOW, fail_webhooks
 
 from redrive import InvalidInput
+from redrive.domain.actor import Actor, Role
 
 CRM = {"tenant": "acme", "destination": "crm"}
 WEBHOOKS = {"handler": "webhook"}
@@ -48,23 +50,26 @@ def test_recovery_ends_only_a_pause_that_is_no_wider_than_its_selection(
     assert (len(rig.app.list_pauses()), report.retried) == ((1, 0) if command else (0, 2))
 
 
-def test_recovery_does_not_enable_an_endpoint_that_its_customer_disabled(rig: ConsoleRig) -> None:
-    endpoints = rig.app.endpoints("zoe")
-    endpoint = endpoints.create("https://example.com/zoe")
-    fail_webhooks(rig, "zoe")
-    rig.app.pause(destination=endpoint.id, reason="maintenance")
-    endpoints.disable(endpoint)
-    report = rig.app.recover(destination=endpoint.id, resume=True, reason="done")
-    (block,) = report.remaining_blocks
-    assert (block.state, block.name, list(rig.app.list_pauses())) == ("disabled", endpoint.id, [])
-    assert not rig.app.destinations.get(endpoint.id).enabled
+def test_recovery_does_not_enable_an_endpoint_that_its_customer_disabled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with saas_rig(f"sqlite:///{tmp_path}/ledger.db", monkeypatch) as saas:
+        app, endpoint = saas.app, saas.acme.create(saas.hooks.url("/acme"))
+        app.pause(destination=endpoint.id, reason="maintenance")
+        saas.publish()
+        saas.acme.disable(endpoint)
+        report = app.recover(destination=endpoint.id, resume=True, reason="done")
+        (block,) = report.remaining_blocks
+        assert (block.state, block.name, list(app.list_pauses())) == ("disabled", endpoint.id, [])
+        assert not app.destinations.get(endpoint.id).enabled
 
 
 def test_command_and_console_show_the_command_of_a_wider_pause(rig: ConsoleRig) -> None:
     fail_webhooks(rig, dead=0)
     rig.app.pause(**WEBHOOKS, reason="incident")
     command = "redrive resume --handler webhook --reason fixed"
-    assert command in ok("recover", "--destination", "crm", "--resume", "--ledger", rig.desk.url).out
+    env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
+    assert command in ok("recover", "--destination", "crm", "--resume", "-o", "table", env=env).out
     page = rig.browser("ann").get("/recover", params={"destination": rig.ids["crm"]})
     assert command in re.sub("<[^>]*>", "", page.text)
 
@@ -100,7 +105,21 @@ def test_event_id_of_several_tenants_is_refused_without_a_tenant_or_preview(
 @pytest.mark.parametrize("name", ["key", "lock", "sequence"])
 def test_job_key_of_several_tenants_is_cancelled_only_with_a_tenant(rig: ConsoleRig, name: str) -> None:
     for tenant in ("acme", "zoe"):
-        rig.app.enqueue("ship", {}, tenant=tenant, policy=SLOW, **{"key": tenant, name: "order-1"})
+        rig.app.enqueue("ship", {}, tenant=tenant, policy=SLOW, allow_unknown=True, **{"key": tenant, name: "order-1"})
     with pytest.raises(InvalidInput, match="ambiguous"):
         rig.app.cancel(**{name: "order-1"}, reason="withdrawn")
     assert rig.app.cancel(**{name: "order-1"}, tenant="zoe", reason="withdrawn").cancelled == 1
+
+
+@pytest.mark.parametrize(("action", "outcome"), [("recover", INVALID), ("resend", OK)])
+def test_tenant_without_an_eligible_delivery_does_not_make_a_replay_shared(
+    rig: ConsoleRig, action: str, outcome: Any
+) -> None:
+    rig.destination("erp", "zoe")
+    rig.publish(1, "acme")
+    rig.publish(1, "zoe")
+    rig.work(outcome)
+    rig.app.pause(tenant="zoe", reason="unpaid")
+    getattr(rig.app, action)(event_type="lease.paid", reason="fixed", actor=Actor("ann", Role.OPERATOR))
+    (replay,) = rig.app.releases.list_running()
+    assert replay.selected == 1

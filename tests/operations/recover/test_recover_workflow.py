@@ -80,7 +80,7 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
         rig.app.pause(tenant="acme", as_is=True, reason="outage")
     with receiver() as server:
         rig.reach("crm", server)
-        selection = {"destination": destination}
+        selection = {"tenant": "acme"} if block == "tenant" else {"destination": destination}
         preview = rig.app.preview_recovery(**selection, resume=True, actor=OPERATOR)
         assert (preview.retry.count, preview.replay.selected, preview.left_out) == (2, 2, 0)
         rig.app.recover(**selection, reason="back", resume=True, seen=preview, actor=OPERATOR)

@@ -311,14 +311,13 @@ def test_enqueue_that_loses_its_reply_is_retryable_only_with_an_idempotency_key(
 @pytest.mark.promise("api-errors", "client-as-library")
 def test_client_does_not_repeat_a_resend_that_lost_its_connection(cut: CutRig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.transact.RETRY_TIMEOUT_S", 0.0)
-    delivery, *_ = cut.app.publish("order.paid", {}, event_id="resent", destination="ok").deliveries
-    cut.app.run(burst=True)
+    cut.app.destinations.add("another", cut.app.destinations.get("ok").settings)
     server = AsgiServer(Api(cut.app), "127.0.0.1", 0, only=True)
     token = cut.app.tokens.create("ada", Role.ADMIN)[0]
     with closing(server), Client(server.address, token) as client:
         fault = cut.at("before", "INSERT INTO redrive.audit")
         with pytest.raises(MaybeDone):
-            client.resend(delivery, reason="lost")
+            client.resend(destination="another", backfill=True, include_received=True, reason="lost")
     assert fault.done
 
 

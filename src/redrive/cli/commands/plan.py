@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.bulk import Ids, show_event_types
-from redrive.cli.command import OptionalReason, check_reason, command
+from redrive.cli.command import OptionalReason, UnusedYes, check_reason, command
 from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
@@ -203,7 +203,7 @@ def diff(session: CliSession, replay_id: ReplayId) -> None:
 
 
 @operation_command("replay approve", Plans.approve, settings=("tenant",))
-def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> None:
+def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId, yes: UnusedYes = False) -> None:
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from redrive.cli.command import EXIT_INTERRUPTED, Reason, command
+from redrive.cli.command import EXIT_INTERRUPTED, Reason, UnusedYes, command
 from redrive.cli.commands.replay_output import (
     ReplayId,
     Wait,
@@ -37,7 +37,7 @@ OptionalReplayId = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...
 
 
 @command("replay start", settings=("actor", "tenant"), changes=True)
-def start(session: CliSession, replay_id: ReplayId) -> None:
+def start(session: CliSession, replay_id: ReplayId, yes: UnusedYes = False) -> None:
     """Start a planned replay.
 
     Returns immediately. Running workers, or redrive replay watch, requeue the deliveries at the planned rate.

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from redrive.cli.session import CliSession
+from redrive.operations.replays.preview_text import jobs_label
 
 _COUNT_FIELDS: Final = {
     "MATCHING": "matches",
@@ -28,8 +29,8 @@ def subject_names(
     if handler is not None:
         jobs = f"handler {handler}"
     elif not any(group["left_out"] for group in groups if not group["destination"]):
-        jobs = next((name for name in eligible if name.startswith("handler ")), jobs)
-    names = session.operations.destination_names()
+        jobs = jobs_label(eligible)
+    names = session.operations.naming.labels()
     return {
         destination: f"destination {names.get(destination, destination)}" if destination else jobs
         for destination in (group["destination"] for group in groups)

@@ -257,7 +257,7 @@ def _render_preview(
         if cause in current_preview.left_out
     ]
     rules = visit.app.plans.rules()
-    needs_approval = rules.needs_approval(shown_preview.selected, len(shown_preview.tenants), visit.actor.role)
+    needs_approval = rules.needs_approval(shown_preview.selected, shown_preview.selected_tenants, visit.actor.role)
     return visit.page(
         "replay-new.html",
         "redrives",
@@ -433,7 +433,7 @@ def _create_plan(
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     preview = _preview_with_consent(visit, selected)
     needs_approval = visit.app.plans.rules().needs_approval(
-        preview.now.selected, len(preview.now.tenants), visit.actor.role
+        preview.now.selected, preview.now.selected_tenants, visit.actor.role
     )
     if preview.now.selected and visit.displayed_values.get("plan") != _fingerprint(
         preview.now, needs_approval=needs_approval

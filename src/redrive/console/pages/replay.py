@@ -44,7 +44,7 @@ from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.obstacles import Obstacle
 from redrive.operations.replays.plans import ReplayItem
-from redrive.operations.replays.preview import PreviewGroup
+from redrive.operations.replays.preview import PreviewGroup, stored_options
 
 _PAGE_SIZE: Final = 1_000
 _STILL_DEAD: Final = ("held", "was_held", "expired", "elsewhere")
@@ -112,6 +112,7 @@ def show(visit: UserContext) -> Response:
         errors=visit.app.releases.errors(view.id, actor=visit.actor) if view.failed else (),
         rest=view.progress.remaining + sum(reason.count for reason in reasons if reason.why in _STILL_DEAD),
         again=filters.as_query(visit, view),
+        selection_options=stored_options(view.selection),
         checks=[*limit_checks(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
         canary=None if is_planned or not view.canary else summarize_canary(visit.app.releases.canary(view.id)),
         skipped=SKIP_LABELS,
@@ -207,7 +208,9 @@ def required_confirmation(visit: UserContext, view: ReplayView) -> str:
     The name is used if the stored preview (``shown``) replays deliveries to exactly one destination.
     """
     destination_ids = plan_destinations(view)
-    return visit.destination_label(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
+    if len(destination_ids) != 1:
+        return str(view.selected)
+    return visit.destination_label(destination_ids.pop()).removeprefix("handler ")
 
 
 def format_audit_step(one: AuditChange) -> tuple[int, str, str, str]:

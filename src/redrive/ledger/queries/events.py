@@ -1,14 +1,17 @@
-"""The search for events to backfill."""
+"""The searches for events to backfill, and for those that resends have yet to send."""
 
+from collections import Counter
 from collections.abc import Iterator
+from itertools import batched
 from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
+from redrive.domain.actor import can_access
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import HTTP_JOB_PREFIX
-from redrive.domain.identity import to_text, webhook_delivery_id
-from redrive.domain.internal import OWN_EVENT_PREFIX
+from redrive.domain.identity import from_text, to_text, webhook_delivery_id
+from redrive.domain.internal import OWN_EVENT_PREFIX, delivery_handler
 from redrive.domain.recovery import CORRECTION_KEY_PREFIX, ExclusionReason
 from redrive.domain.sensitive import ENCRYPTED_TYPE
 from redrive.ledger.queries.builder import unindexed
@@ -22,6 +25,7 @@ from redrive.ledger.queries.filters import (
 )
 from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.queries.schema import delivery, event, fetch, identity, state
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import DestinationRow, is_endpoint
 from redrive.ledger.tx import Tx
 
@@ -102,3 +106,28 @@ def backfill(tx: Tx, filters: DeliveryFilter, target: DestinationRow) -> Iterato
                 channels=event_channels,
             )
         high = rows[-1][0]
+
+
+def count_unsent(tx: Tx, now: int, filters: DeliveryFilter, actor: str) -> dict[str, int]:
+    """Count, by resend ID, the events that match the filters and that a resend has yet to send."""
+    e, counts = event.c, Counter[str]()
+    query = sa.select(e.event_id, e.tenant, e.event_type).where(
+        *event_id_clauses(filters),
+        *event_type_clauses(tx, e.event_type, filters),
+        *time_range_clauses(e.accepted_at, filters.since, filters.until),
+        *time_range_clauses(e.accepted_at, filters.accepted_since, filters.accepted_until),
+    )
+    items = tx.rows(sql("resend_unsent"), (filters.destination, now, filters.tenant))
+    for page in batched((item for item in items if filters.redrive in (None, item[0])), _PAGE_SIZE, strict=False):
+        rows = fetch(tx, query.where(e.event_id.in_([from_text("evt", event_id) for _, event_id, _ in page])))
+        event_types = {
+            to_text("evt", bytes(raw_id)): event_type
+            for raw_id, tenant, event_type in rows
+            if filters.tenant in (None, tenant) and can_access(actor, tenant, event_type)
+        }
+        counts.update(
+            resend_id
+            for resend_id, event_id, owner in page
+            if event_id in event_types and filters.handler in (None, delivery_handler(owner, event_types[event_id]))
+        )
+    return dict(counts)

@@ -35,6 +35,15 @@ FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
 WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'under_way') AND r.redrive <> $1::bigint
   AND {replay_can_run}
 
+-- name: resend_unsent
+-- The items that resends have yet to send, with their destination's owner. $1 destination or NULL $2 now $3 tenant or NULL
+SELECT r.redrive_id, i.event, coalesce(x.tenant, '')
+FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
+LEFT JOIN {schema}.destination x ON x.destination_id = i.destination
+WHERE r.selection LIKE '%"resend": true%' AND {replay_can_run} AND i.redrive = r.redrive AND i.state || '' = 'to_go'
+  AND ($1::text IS NULL OR i.destination = $1::text)
+  AND ($3::text IS NULL OR coalesce(x.tenant, '') IN ('', $3::text))
+
 -- name: resend_dead_events
 -- The event_id of each of a destination's open dead letters. $1 destination
 SELECT (SELECT e.event_id FROM {schema}.event e

@@ -71,6 +71,8 @@ class BulkReport(Record):
     """``count`` by event type, without the jobs that have none."""
     dead_letters: int = 0
     """Deliveries in ``count`` that are dead letters, which a cancellation closes."""
+    resends: Mapping[str, int] = field(default_factory=dict)
+    """Number of the events that a cancellation skips as ``unsent``, by the ID of the resend that will send them."""
 
     @property
     def has_effect(self) -> bool:
@@ -89,7 +91,9 @@ class BulkReport(Record):
 
     def skips(self) -> list[tuple[int, str]]:
         """Return (count, explanation) for each reason in ``skipped``."""
-        return [(count, _SKIP_REASONS.get(reason, reason)) for reason, count in self.skipped.items()]
+        unsent = f"events that a resend will still send; to stop them, cancel {', '.join(self.resends)}"
+        explanations = _SKIP_REASONS | {"unsent": unsent}
+        return [(count, explanations.get(reason, reason)) for reason, count in self.skipped.items()]
 
     def notes(self) -> Iterator[str]:
         """Yield notes on deliveries that may already have taken effect, where the risk is too low for a warning.

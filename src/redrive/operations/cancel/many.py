@@ -1,8 +1,8 @@
 """Cancelling a list of deliveries or the matches of a filter, with the work that continues them."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import override
+from dataclasses import dataclass, field, replace
+from typing import Final, override
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import QUEUE_PREFIX
@@ -24,6 +24,13 @@ from redrive.operations.bulk.candidates import (
 )
 from redrive.operations.bulk.report import BulkReport
 from redrive.operations.bulk.run import BulkBatch, BulkRun
+lazy from redrive.ledger.queries import events
+
+_EVENT_FILTERS: Final = frozenset(
+    {"tenant", "destination", "handler", "event_type", "event_types", "event_key", "redrive", "dispositions"}
+    | {"since", "until", "accepted_since", "accepted_until"}
+)
+"""The filters that an event can match before a resend has created its delivery."""
 
 
 @dataclass(slots=True)
@@ -54,7 +61,17 @@ class BulkCancellation(BulkRun[_CancelBatch]):
 
     def run(self) -> BulkReport:
         """Cancel the selection, or preview that, and return the totals."""
-        return self.check_names(self._count(with_effects=True))
+        resends = self._count_unsent()  # first, because an event that is sent meanwhile is too new to be cancelled
+        report = self._count(with_effects=True)
+        if resends:
+            report = replace(report, resends=resends, skipped={**report.skipped, "unsent": sum(resends.values())})
+        return self.check_names(report)
+
+    def _count_unsent(self) -> dict[str, int]:
+        filters = self._deliveries
+        if not isinstance(filters, DeliveryFilter) or not describe(filters).keys() <= _EVENT_FILTERS:
+            return {}
+        return self._ledger.read_sync(lambda tx: events.count_unsent(tx, self._selected_at, filters, self._actor))
 
     @override
     def _batches(self) -> Iterator[_CancelBatch]:

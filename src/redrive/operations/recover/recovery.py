@@ -129,7 +129,7 @@ class Recovery:
             self._ledger.read_sync(lambda tx: lookup.check_names(tx, actor, selection.filter))
             blocks = ()  # a mistyped filter must not resume anything
         needs_approval = bool(replay.selected) and self._services.plans.rules().needs_approval(
-            replay.selected, len(replay.tenants), role_of(actor)
+            replay.selected, replay.selected_tenants, role_of(actor)
         )
         targets = {group.destination for group in replay.groups if group.again} - lifted.enabled
         breakers = self._ledger.read_sync(lambda tx: _open_breakers(tx, now, targets, actor))

@@ -104,7 +104,7 @@ class ReplayPlanner:
         def begin(tx: Tx, now: int) -> int:
             tx.run(sql("replay_abandon"), (now - _ABANDONED_AFTER_US,))
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
-                preview.selected, len(preview.tenants), role_of(actor)
+                preview.selected, preview.selected_tenants, role_of(actor)
             )
             origin = (replay_id, now, now + self._rules.good_for, str(actor), reason, json.dumps(stored_selection))
             limits = (pacing.attempts, pacing.canary, pacing.halt_percent, str(pacing.rate), pacing.rate.interval_ns)
@@ -188,7 +188,7 @@ def _check_resend(preview: PlanPreview, role: Role) -> None:
     if not preview.selected:
         noun = resend_wording(preview.as_dict()).noun
         raise InvalidInput(f"no {noun}s to send{_exclusions_text(preview)}", param="selection")
-    if len(preview.tenants) > 1 and role < Role.APPROVER:
+    if preview.selected_tenants > 1 and role < Role.APPROVER:
         raise Forbidden("an operator may only resend to one tenant at a time", param="tenant")
 
 

@@ -239,6 +239,8 @@ class PlanPreview(Record):
     """Number of eligible Celery tasks whose workflow has already run its errbacks."""
     resume_commands: tuple[str, ...] = field(default=(), kw_only=True)
     """Commands that end up to five of the pauses that exclude dead letters, in scopes that the user controls."""
+    selected_tenants: int = field(default=0, kw_only=True)
+    """Number of tenants with an eligible delivery."""
     checkpoints: int = field(default=0, kw_only=True)
     """Number of eligible jobs that continue from a checkpoint."""
     stopped_replays: Mapping[str, int] = field(default_factory=dict, kw_only=True)
@@ -268,6 +270,11 @@ class PlanPreview(Record):
     def _fields_from_json(summary: Mapping[str, Any]) -> dict[str, Any]:
         """Fill ``letters`` with placeholders, because the JSON has only their number."""
         return {**summary, "letters": [(0, 0, False)] * summary["selected"]}
+
+
+def stored_options(stored: Mapping[str, Any]) -> list[str]:
+    """Return the filters of a stored :class:`Selection` as command-line options."""
+    return [param.option(param.encode(stored[param.field])) for param in PARAMETERS if param.field in stored]
 
 
 def selection_digest(letters: Iterable[tuple[str, int, bool]]) -> str:
@@ -389,6 +396,7 @@ class PreviewBuilder:
         self.exclusions: Counter[ExclusionReason] = Counter()
         self.ambiguities: Counter[str] = Counter()
         self.tenants: dict[str, None] = {}
+        self.selected_tenants: set[str] = set()
         self.event_types: dict[str, None] = {}
         self.causes: dict[str, None] = {}
         self.handlers: dict[str, set[str]] = {}
@@ -511,6 +519,7 @@ class PreviewBuilder:
             ),
             left_out={reason.value: count for reason, count in self.exclusions.most_common()},
             tenants=tuple(self.tenants)[:MAX_LISTED],
+            selected_tenants=len(self.selected_tenants),
             oldest_at=None if self.last is None else self.last.died_at,
             newest_at=None if self.first is None else self.first.died_at,
             sample=tuple(dict.fromkeys(self.sample.values())),
@@ -544,7 +553,7 @@ class PreviewBuilder:
     def _admin_command(self) -> str:
         """Build the command that gives one more replay to the deliveries that have reached the limit."""
         selection, stored = self.selection, self.selection.as_dict()
-        options = [param.option(param.encode(stored[param.field])) for param in PARAMETERS if param.field in stored]
+        options = stored_options(stored)
         # The same filters could select more for an admin than for a restricted user.
         is_exact = "event_types" not in stored and ("tenant" in stored or is_unrestricted_actor(self.actor))
         if len(self.spent_ids) <= _MAX_COMMAND_IDS or not options or not is_exact:
@@ -617,6 +626,7 @@ class PreviewBuilder:
         self.dead_letters.append((dead_letter.number, seq, is_unknown))
         self.named.append((dead_letter.delivery, dead_letter.generation, is_unknown))
         self.returning += dead_letter.generation > 0 or facts.generation > 0
+        self.selected_tenants.add(dead_letter.tenant)
         self.causes.setdefault(dead_letter.cause)
         self.handlers.setdefault(dead_letter.destination, set()).add(dead_letter.handler)
         self.last_dead_at[dead_letter.destination] = max(

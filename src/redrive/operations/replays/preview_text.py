@@ -1,5 +1,7 @@
 """Sentences about a replay preview that the CLI and the console share."""
 
+from collections.abc import Iterable
+
 from redrive.domain.recovery import MAX_GENERATIONS
 
 
@@ -34,3 +36,8 @@ def last_replay_text(count: int) -> str:
         f"{deliveries} will have used all {MAX_GENERATIONS} replays, and only an admin can allow more; "
         "make sure that the cause is fixed"
     )
+
+
+def jobs_label(eligible: Iterable[str]) -> str:
+    """Name the jobs without a destination by their handlers, given a preview's ``destinations``."""
+    return next((name for name in eligible if name.startswith("handler ")), "jobs")

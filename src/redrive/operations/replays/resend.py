@@ -248,6 +248,7 @@ def build_preview(
         ),
         left_out=dict(reasons.most_common()),
         tenants=tuple(sorted(tenants))[:MAX_LISTED],
+        selected_tenants=len({match.tenant for match in ordered}),
         oldest_at=ordered[0].accepted_at if ordered else None,
         newest_at=ordered[-1].accepted_at if ordered else None,
         sample=(),
