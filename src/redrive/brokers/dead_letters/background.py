@@ -14,6 +14,7 @@ from redrive.brokers.dead_letters.silent_tasks import reopen_silent_tasks
 from redrive.brokers.dead_letters.source import DeadLetterSource, is_importable
 from redrive.brokers.dead_letters.watch import ReplayWatch
 from redrive.brokers.settings import QueueSettings
+from redrive.domain.units import SECOND
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import reopen_election, try_win_election
@@ -92,7 +93,7 @@ class _Import(Duty):
 
     async def _run(self, final: bool) -> DutyResult:
         if self._importer is None:
-            is_needed = self._queues[self._name].auto_import or await self._is_registered()
+            is_needed = self._queues[self._name].auto_import or await self._ledger.read(self._is_replaying_or_outdated)
             if not (is_needed and await self._acquire_importer_role(TAKEOVER_S)):
                 return IDLE
             self._importer = Importer(self._ledger, self._source, SYSTEM_ACTOR)
@@ -102,14 +103,16 @@ class _Import(Duty):
             await self._stops.record("failing")
             await self._disconnect()  # the role expires, which spaces out the attempts
             raise
-        await self._stops.record(None)
+        if self._importer is not None or self._stops.is_stopped:  # a worker that imports nothing ends only its own stop
+            await self._stops.record(None)
         return result
 
     async def _import(self, importer: Importer, final: bool) -> DutyResult:
         """Import a batch. BullMQ returns imported jobs again, so a ``final`` run reads on to a new one or the end."""
         is_watched = await self._renew_and_check_replay()
         if not (is_watched or any(queue.auto_import for queue in self._source.origins)):
-            return DutyResult(again_s=CHECK_INTERVAL_S)
+            await self._close()  # another worker's settings may have auto-import
+            return IDLE
         imported_count = importer.counts["imported"]
         while (drained_at := await importer.read_batch(0.0 if is_watched or final else self._idle_wait_s)) is None:
             if (has_imported := importer.counts["imported"] > imported_count) or not final:
@@ -132,8 +135,13 @@ class _Import(Duty):
         if importer is not None:
             await importer.aclose()
 
-    async def _is_registered(self) -> bool:
-        return self._name in await self._ledger.read(foreign_letters.queues)
+    def _is_replaying_or_outdated(self, tx: Tx) -> bool:
+        """Return whether an imported queue has a replay to watch, or its recorded settings are due for renewal."""
+        prefer_index_scans(tx)
+        if (state := foreign_letters.queues(tx).get(self._name)) is None:
+            return False
+        is_outdated = self._ledger.estimate() - state.checked_at > _REGISTER_S * SECOND
+        return is_outdated or any(name == self._name for (name,) in tx.rows(sql("foreign_queues_replaying")))
 
     async def _renew_and_check_replay(self) -> bool:
         """Renew the importer role and the recorded settings, and return whether a replay is watching the source."""
