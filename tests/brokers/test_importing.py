@@ -102,6 +102,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
         dead_letter["delivery"] for dead_letter in listed
     }
     for message in returned:
+        del message.headers["redrive-check"]
         original_properties = {"application_headers": headers, "correlation_id": "c1", "priority": 3}
         assert message.properties == {**original_properties, "delivery_mode": 2}
         assert message.delivery_info["routing_key"] == "order.paid"

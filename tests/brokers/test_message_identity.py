@@ -6,7 +6,7 @@ from typing import Any
 from uuid import uuid4
 
 import pytest
-from tests.support.broker_rig import connect
+from tests.support.broker_rig import connect, new_queue
 from tests.support.source_rig import FIXTURES, Source
 
 from redrive import Permanent, Redrive
@@ -59,6 +59,62 @@ def test_delivery_that_another_ledgers_outbox_publishes_twice_runs_once(
         outbox.publish([OutgoingMessage(QueueMessage(b"1"), "dlv_1")] * 2)
     assert (consume(app), source.remaining(), source.dead_bodies()) == ([1], 0, [])
     assert not app.enqueue("ship", 1, key=("orders", "dlv_1")).created  # the key that earlier releases derive
+
+
+def send_from(url: str, table: dict[str, Any], messages: dict[int, Any]) -> None:
+    """Send messages with their keys from another ledger."""
+    with Redrive(url, queues={"orders": {name: table[name] for name in ("kind", "url", "queue")}}) as sender:
+        sender.init()
+        for key, body in messages.items():
+            sender.send("orders", body, key=key)
+        sender.run(until_idle=True)
+
+
+@pytest.mark.parametrize("kind", [*FIXTURES, "sqs.fifo"])
+def test_messages_of_two_ledgers_with_one_key_both_run_but_not_again_after_a_restore(
+    request: pytest.FixtureRequest, app: Redrive, kind: str
+) -> None:
+    table = new_queue(request, kind, consume="ship")
+    with connect(table) as client:
+        client.setup()
+        with Redrive("sqlite:///payment.db") as payment:
+            payment.init()
+        backup = Path("payment.db").read_bytes()
+        send_from("sqlite:///payment.db", table, {1: "same", 2: "payment"})
+        send_from("sqlite:///cart.db", table, {1: "same", 2: "cart"})
+        Path("payment.db").write_bytes(backup)
+        send_from("sqlite:///payment.db", table, {1: "same", 2: "payment"})
+        assert client.depth().ready == (4 if kind == "sqs.fifo" else 6)
+        app.add_queues({"orders": table | {"body": "bytes"}})
+        assert (sorted(consume(app)), client.depth().dead) == ([b"cart", b"payment", b"same", b"same"], 0)
+
+
+def test_replayed_dead_letter_is_a_duplicate_of_the_message_that_another_ledger_sent(
+    request: pytest.FixtureRequest, app: Redrive
+) -> None:
+    table = new_queue(request, "rabbitmq", consume="ship")
+    with connect(table) as client:
+        client.setup()
+        send_from("sqlite:///payment.db", table, {1: 1})
+        client.reject(client.take(1))
+        (dead_letter,) = client.take(1, dead=True)
+        client.publish([OutgoingMessage(dead_letter.message, "dlv_2", 1, "importer")])
+        client.publish([OutgoingMessage(dead_letter.message, "dlv_3", 1, "another importer")])
+    app.add_queues({"orders": table})
+    assert (consume(app), app.operations.status().duplicates.count) == ([1], 1)
+
+
+def test_delivery_from_before_the_upgrade_is_a_duplicate_of_its_copy_in_the_queue(
+    request: pytest.FixtureRequest, app: Redrive
+) -> None:
+    source = Source("rabbitmq", request)
+    app.add_queues(source.create())
+    sent = app.send("orders", 1, key=1).delivery_id
+    app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE ledger SET legacy_seq = 1"))  # as migrated
+    source.client.Producer().publish("1", source.queue, headers={"redrive-id": sent}, message_id=sent)
+    payloads = consume(app)
+    app.run(until_idle=True)
+    assert (payloads, app.operations.status().duplicates.count, source.dead_bodies()) == ([1], 1, [])
 
 
 @pytest.mark.parametrize(("header_count", "labels"), [(9, {"redrive-id"}), (10, set())])

@@ -62,10 +62,9 @@ def test_only_committed_messages_are_published(
         client.setup()
         asyncio.run(app.work(burst=True))
         assert client.depth().ready == 2
-        check = {} if kind == "rabbitmq" else {"redrive-check": ANY}
         assert {item.message.body: item.message.headers for item in client.take(2)} == {
-            b"committed": {"trace": "t", ID_HEADER: text.delivery_id, **check},
-            b'{"n":1}': {ID_HEADER: job.delivery_id, **check},
+            b"committed": {"trace": "t", ID_HEADER: text.delivery_id, "redrive-check": ANY},
+            b'{"n":1}': {ID_HEADER: job.delivery_id, "redrive-check": ANY},
         }
     view = app.operations.show(job.delivery_id)
     assert (view.disposition, view.destination, view.attempt) == ("delivered", "orders", 1)

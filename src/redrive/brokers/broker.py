@@ -73,11 +73,15 @@ class Hazard(NamedTuple):
 
 
 class OutgoingMessage(NamedTuple):
-    """A message to publish, with the public ID and the generation of its delivery."""
+    """A message to publish, with the public ID and the generation of its delivery.
+
+    ``sender`` identifies the ledger, because another ledger derives the same ID from the same key.
+    """
 
     message: QueueMessage
     id: str
     generation: int = 0
+    sender: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -101,14 +101,17 @@ class MessageReader:
         if queue.key is not None:
             fallback = "deduplicated only by message ID" if message_id else "not deduplicated"
             self._warn(f"have no header or JSON field {queue.key!r}, so they are {fallback}; check key")
-        is_inherited = message_id != broker_id and (
-            headers.get(CHECK_HEADER) != id_checksum(queue.queue, message_id, received.message.body)
+        if not message_id:
+            return UNIQUE
+        checksum, _, sender = str(headers.get(CHECK_HEADER, "")).partition(".")
+        is_inherited = message_id != broker_id and checksum != id_checksum(
+            queue.queue, message_id, received.message.body
         )
         if broker_id and is_inherited:
             # A service can copy the ID header to several new messages, which only their own IDs tell apart.
             message_id = f"{message_id} {broker_id}"
-        # Two queues with the same handler can use the same ID for different messages.
-        return (queue.name, message_id) if message_id else UNIQUE
+        # Two queues with the same handler, or two senders, can use the same ID for different messages.
+        return (queue.name, message_id, sender) if sender else (queue.name, message_id)
 
     def _metadata(self, received: ReceivedMessage, notification: sns.Notification | None) -> str | None:
         """Encode the parts of a message that ``ctx.message`` returns. If they are omitted, a key needs their hash."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import hashlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
@@ -26,6 +27,9 @@ from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables.ledger_id import read_ledger_id
+from redrive.ledger.tables.legacy_keys import read_legacy_seq
+from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.bridge")
 MAX_BATCHES_IN_FLIGHT: Final = 4
@@ -53,6 +57,7 @@ class Outbox:
         """The publishers of all queues, by handler name. A replayed message may have to go to another queue."""
         self._ledger = ledger
         self._broker = open_broker(settings)
+        self._sender: tuple[str, int] | None = None
         self._waiting: list[_Attempt] = []
         """The publish attempts collected for the next batch."""
         self._senders: set[asyncio.Task[None]] = set()
@@ -88,7 +93,10 @@ class Outbox:
         if REPLAY_HEADER in message.headers:  # it names an earlier replay, to which a failure would be attributed
             headers = {name: value for name, value in message.headers.items() if name != REPLAY_HEADER}
             message = replace(message, headers=headers)
-        return await outbox._publish(OutgoingMessage(message, delivery_id, lease.generation), guard)
+        sender, legacy_seq = self._sender = self._sender or await self._ledger.read(_read_sender)
+        if lease.seq <= legacy_seq:  # an earlier release may have published it, and this copy must match that one
+            sender = ""
+        return await outbox._publish(OutgoingMessage(message, delivery_id, lease.generation, sender), guard)
 
     async def _publish(self, outgoing: OutgoingMessage, guard: LeaseGuard) -> Outcome | None:
         """Add a message to the next batch and wait for its outcome. A batch's first message starts its sender task."""
@@ -147,6 +155,11 @@ class Outbox:
             sender.cancel()
         await asyncio.gather(*self._senders, return_exceptions=True)
         await self._broker.close()
+
+
+def _read_sender(tx: Tx) -> tuple[str, int]:
+    """Return the ledger's name in messages, and the last seq from before messages named their sender."""
+    return hashlib.sha256(read_ledger_id(tx).encode()).hexdigest()[:16], read_legacy_seq(tx) or 0
 
 
 def _start_attempt(attempt: _Attempt) -> bool:

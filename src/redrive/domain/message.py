@@ -17,7 +17,7 @@ CONTENT_TYPE: Final = "application/vnd.redrive.message+json"
 ID_HEADER: Final = "redrive-id"
 """The header, attribute or stream field that carries the delivery ID."""
 CHECK_HEADER: Final = "redrive-check"
-"""Carries the :func:`id_checksum` on SQS and Redis, where a producer cannot choose the message ID."""
+"""Carries ``CHECKSUM.SENDER``: the :func:`id_checksum`, and a hash of the ID of the ledger that sent the message."""
 REPLAY_HEADER: Final = "redrive-replay-id"
 """Carries the delivery ID of a replayed dead letter that keeps the ``redrive-id`` with which it was imported."""
 ORIGIN_HEADER: Final = "redrive-origin"
@@ -77,22 +77,17 @@ class MessageMetadata:
     truncated: bool = False
 
 
-def id_header_for(message: QueueMessage) -> str:
-    """Return the header in which to publish the delivery ID. Consumers deduplicate a replay by its existing ID."""
-    is_replay = message.origin is not None and "copy_of" not in message.origin
-    return REPLAY_HEADER if is_replay and ID_HEADER in message.headers else ID_HEADER
-
-
 def id_checksum(queue: str, delivery_id: object, body: bytes) -> str:
     """Tie a delivery ID to a broker's queue and a body, so that it is recognised if another message inherits it."""
     return hashlib.sha256(f"{queue}\n{delivery_id}\n".encode() + body).hexdigest()[:16]
 
 
-def id_headers(queue: str, delivery_id: str, message: QueueMessage) -> dict[str, str]:
-    """Return the headers that identify a message on SQS or Redis. A replay that keeps its ID keeps its checksum."""
-    if id_header_for(message) == REPLAY_HEADER:
+def id_headers(queue: str, delivery_id: str, sender: str, message: QueueMessage) -> dict[str, str]:
+    """Return the headers that identify a message. Consumers deduplicate a replay by those that it already has."""
+    if message.origin is not None and "copy_of" not in message.origin and ID_HEADER in message.headers:
         return {REPLAY_HEADER: delivery_id}
-    return {ID_HEADER: delivery_id, CHECK_HEADER: id_checksum(queue, delivery_id, message.body)}
+    checksum = id_checksum(queue, delivery_id, message.body)
+    return {ID_HEADER: delivery_id, CHECK_HEADER: f"{checksum}.{sender}" if sender else checksum}
 
 
 def published_id(headers: Mapping[str, Any]) -> Any:

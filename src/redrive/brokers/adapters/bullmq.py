@@ -111,7 +111,7 @@ class BullMqAdapter(Broker):
             (_ID_TAKEN if delivery_id in taken_ids else add_outcome)
             if message.origin is None
             else await self._retry_job(message, statuses[BrokerJob.of(message.origin)])
-            for message, delivery_id, _ in batch
+            for message, delivery_id, *_ in batch
         ]
 
     async def _find_taken_ids(self, batch: Sequence[OutgoingMessage]) -> set[str]:
@@ -123,7 +123,7 @@ class BullMqAdapter(Broker):
             stored_jobs = await pipeline.execute()
         return {
             delivery_id
-            for (message, delivery_id, _), (name, data) in zip(batch, stored_jobs, strict=True)
+            for (message, delivery_id, *_), (name, data) in zip(batch, stored_jobs, strict=True)
             if data and (name, json.loads(data)) != (message.headers.get("name", queue_name), json.loads(message.body))
         }
 
@@ -136,7 +136,7 @@ class BullMqAdapter(Broker):
 
     async def _add_jobs(self, batch: Sequence[OutgoingMessage]) -> Outcome:
         jobs = []
-        for message, delivery_id, _ in batch:
+        for message, delivery_id, *_ in batch:
             options = {**message.headers, "jobId": delivery_id}
             name = options.pop("name", self._settings.name)
             jobs.append({"name": name, "data": json.loads(message.body), "opts": options})

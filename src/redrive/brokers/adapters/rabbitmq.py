@@ -26,7 +26,7 @@ from redrive.brokers.broker import (
     Unroutable,
 )
 from redrive.brokers.settings import QueueSettings
-from redrive.domain.message import QueueMessage, TypedHeader, id_header_for, published_id
+from redrive.domain.message import QueueMessage, TypedHeader, id_headers, published_id
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, NO_OP, Outcome, OutcomeKind
 from redrive.domain.watch import QueueActivity
@@ -75,9 +75,10 @@ class RabbitMqAdapter(Broker):
         outcomes: dict[int, Outcome] = {}
         for exchange in {exchange for exchange, _ in routes}:
             messages = {}
-            for index, (message, delivery_id, _) in enumerate(batch):
+            for index, (message, delivery_id, _, sender) in enumerate(batch):
                 if routes[index][0] == exchange:
-                    properties = _publish_properties(message, {id_header_for(message): delivery_id})
+                    # The checksum names no queue, because on RabbitMQ message_id shows whether an ID is inherited.
+                    properties = _publish_properties(message, id_headers("", delivery_id, sender, message))
                     if message.origin is None:
                         properties = {"message_id": delivery_id, **properties}
                         if "expiration" in message.properties:

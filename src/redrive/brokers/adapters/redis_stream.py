@@ -58,8 +58,8 @@ class RedisStreamAdapter(Broker):
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         stream = self._settings.queue
         entries = [
-            {**message.headers, STREAM_BODY: message.body, **id_headers(stream, delivery_id, message)}
-            for message, delivery_id, _ in batch
+            {**message.headers, STREAM_BODY: message.body, **id_headers(stream, delivery_id, sender, message)}
+            for message, delivery_id, _, sender in batch
         ]
         return await self._add_entries(stream, entries)
 

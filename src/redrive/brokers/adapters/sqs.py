@@ -66,9 +66,11 @@ class SqsAdapter(Broker):
         queue = self._settings.queue
         entries = [
             self._build_entry(
-                self._with_labels(message, id_headers(queue, id_text, message)), f"{id_text}-{generation}"
+                self._with_labels(message, id_headers(queue, id_text, sender, message)),
+                f"{id_text}-{generation}",
+                sender,
             )
-            for message, id_text, generation in batch
+            for message, id_text, generation, sender in batch
         ]
         return await self._send(queue, entries)
 
@@ -83,7 +85,7 @@ class SqsAdapter(Broker):
                 headers.pop(name, None)
         return QueueMessage(message.body, headers, message.group, origin=message.origin)
 
-    def _build_entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
+    def _build_entry(self, message: QueueMessage, deduplication_id: str, sender: str = "") -> _BatchEntry:
         attributes = {}
         for name, header in message.headers.items():
             kind, value = sqs_attribute(header)
@@ -94,7 +96,9 @@ class SqsAdapter(Broker):
             # The checksum is left out, so that a retry of a message first sent without one has the same value.
             headers = {name: value for name, value in message.headers.items() if name != CHECK_HEADER}
             content = encode(replace(message, headers=headers))
-            fields["MessageDeduplicationId"] = hashlib.sha256(deduplication_id.encode() + content).hexdigest()
+            fields["MessageDeduplicationId"] = hashlib.sha256(
+                (sender + deduplication_id).encode() + content
+            ).hexdigest()
             fields["MessageGroupId"] = deduplication_id
         if message.group is not None:
             fields["MessageGroupId"] = message.group
