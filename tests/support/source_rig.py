@@ -25,8 +25,8 @@ FIXTURES = {"rabbitmq": "rabbitmq_url", "redis-stream": "redis_url", "sqs": "sqs
 class Source:
     """A uniquely named broker queue, configured as ``orders`` and consumed by the handler ``ship``."""
 
-    def __init__(self, kind: str, request: pytest.FixtureRequest) -> None:
-        self.kind, self.url = kind, request.getfixturevalue(FIXTURES[kind])
+    def __init__(self, kind: str, request: pytest.FixtureRequest, url: str = "") -> None:
+        self.kind, self.url = kind, url or request.getfixturevalue(FIXTURES[kind])
         self.queue = f"orders-{secrets.token_hex(6)}"
         self.dead = f"{self.queue}-dead"
         if kind == "rabbitmq":

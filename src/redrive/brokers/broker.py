@@ -62,7 +62,18 @@ class StartUndecided(BrokerError):
 
 
 class ClaimRefused(ConfigError):
-    """A Redis consumer group or a queue of Celery's results has another owner, or its owner cannot be checked."""
+    """A Redis consumer group or a broker's queue has another owner, or its owner cannot be checked."""
+
+
+class DeadLettersClaimed(ClaimRefused):
+    """Another ledger imports from the dead-letter queue. ``release`` is the instruction that deletes its claim."""
+
+    def __init__(self, name: str, dead: str, release: str) -> None:
+        super().__init__(
+            f"queue {name}: another ledger imports the dead letters in {dead}, including those of this queue",
+            hint="recover them in that ledger, and give each ledger its own dead-letter queue; "
+            f"if this ledger replaces that one, stop the old workers and {release}",
+        )
 
 
 class Hazard(NamedTuple):

@@ -60,6 +60,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     if queue.dead:
         statements.append(allow(queue.dead, send=bool(queue.consume), receive=True))
         statements[-1]["Action"] += ["sqs:ListDeadLetterSourceQueues", "sqs:ChangeMessageVisibility"]
+        statements[-1]["Action"] += ["sqs:ListQueueTags", "sqs:TagQueue"]
     return {"Version": "2012-10-17", "Statement": statements}
 
 

@@ -11,8 +11,16 @@ from typing import Final, cast
 
 from redrive.brokers.adapters import open_broker
 from redrive.brokers.backpressure import backpressure, is_publishing_blocked
-from redrive.brokers.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided, StreamBroker
-from redrive.brokers.dead_letters.readers import ReportReader, has_reports_queue, open_reader
+from redrive.brokers.broker import (
+    BrokerError,
+    DeadLettersClaimed,
+    Hazard,
+    QueueDepth,
+    QueueMissing,
+    StartUndecided,
+    StreamBroker,
+)
+from redrive.brokers.dead_letters.readers import DestructiveReader, ReportReader, has_reports_queue, open_reader
 from redrive.brokers.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -97,7 +105,7 @@ def check(
         yield ok(name, current.depth) if is_usable else failed(name, current.problem, current.advice)
         if is_unused:
             yield warning(f"{name} durability", status.problem, str(status.advice))
-        for hazard in _query_hazards(queue) if status.is_up or is_unused else ():
+        for hazard in _query_hazards(queue, ledger) if status.is_up or is_unused else ():
             yield warning(f"{name} durability", hazard.problem, hazard.advice)
         if queue.consume is None:
             continue
@@ -109,15 +117,20 @@ def check(
             yield warning(f"{name} key", "not set: a crash can duplicate messages that have no message_id", advice)
 
 
-def _query_hazards(queue: QueueSettings) -> list[Hazard]:
+def _query_hazards(queue: QueueSettings, ledger: Ledger | None) -> list[Hazard]:
     async def query() -> list[Hazard]:
-        broker = open_broker(queue)
+        broker, hazards = open_reader(queue) if queue.dead else open_broker(queue), []
         try:
-            return await broker.hazards()
-        except BrokerError as error:
-            return [Hazard(f"not checked: {error.message}", "run redrive check again")]
+            hazards += await broker.hazards()
+            if ledger is not None and isinstance(broker, DestructiveReader):
+                await broker.check_owner(ledger.read_sync(read_ledger_id), claim=False)
+        except DeadLettersClaimed as error:
+            hazards.append(Hazard(error.message.removeprefix(f"queue {queue.name}: "), str(error.hint)))
+        except RedriveError as error:
+            hazards.append(Hazard(f"not checked: {error.message}", "run redrive check again"))
         finally:
             await broker.close()
+        return hazards
 
     with ThreadPoolExecutor(1, "redrive-queue-status") as thread:  # the caller may be running an event loop
         return thread.submit(run_coroutine, query()).result()

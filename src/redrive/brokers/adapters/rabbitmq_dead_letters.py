@@ -1,4 +1,4 @@
-"""Peeking at a RabbitMQ dead-letter queue, which is safe only if it is a classic queue."""
+"""Claiming a RabbitMQ dead-letter queue, and peeking at it, which is safe only if it is a classic queue."""
 
 import contextlib
 from collections.abc import Sequence
@@ -6,12 +6,28 @@ from collections.abc import Sequence
 from pika.exceptions import AMQPError
 
 from redrive.brokers.adapters.rabbitmq import RabbitMqAdapter
-from redrive.brokers.broker import BrokerError, ReceivedMessage
+from redrive.brokers.broker import BrokerError, DeadLettersClaimed, ReceivedMessage
 from redrive.errors import Conflict
 
 
 class RabbitMqDeadLetterReader(RabbitMqAdapter):
     """Implements :class:`~redrive.brokers.dead_letters.readers.DestructiveReader`."""
+
+    async def check_owner(self, ledger_id: str, *, claim: bool) -> bool:
+        """The claim is an unused exchange, because RabbitMQ refuses to declare it again with another argument."""
+        name, dead = self._settings.name, self._settings.dead_queue
+        exchange, arguments = f"redrive.owner.{dead}", {"alternate-exchange": f"redrive.owner.{ledger_id}"}
+        async with self._connection.temporary(exchange) as channel:
+            try:
+                if not claim:
+                    await channel.call("exchange_declare", exchange, passive=True)
+                await channel.call("exchange_declare", exchange, durable=True, arguments=arguments)
+            except BrokerError:
+                if channel.refusal.startswith("PRECONDITION_FAILED"):
+                    raise DeadLettersClaimed(name, dead, f"delete RabbitMQ's exchange {exchange}") from None
+                if not channel.refusal.startswith(("ACCESS_REFUSED", "NOT_FOUND")):
+                    raise
+            return not channel.refusal.startswith("ACCESS_REFUSED")
 
     async def check_peek(self) -> None:
         """Refuse a dead-letter queue unless the broker confirms that it is classic, which has no delivery limit."""

@@ -2,12 +2,13 @@
 
 import asyncio
 import random
+import shlex
 from collections.abc import Sequence
 from itertools import batched
 from typing import Any, Final
 
 from redrive.brokers.adapters.sqs import SqsAdapter
-from redrive.brokers.broker import BrokerError, ReceivedMessage
+from redrive.brokers.broker import BrokerError, DeadLettersClaimed, ReceivedMessage
 from redrive.domain.outcome import Category
 from redrive.errors import Conflict
 
@@ -15,6 +16,7 @@ RETRY_DELAYS_S: Final = (0.2, 0.5, 1.0, 2.0, 4.0)
 PEEK_VISIBILITY_S: Final = 30
 """Longest time for which a peek hides a message, even if the process is killed."""
 _BATCH_SIZE: Final = 10
+_OWNER_TAG: Final = "redrive-ledger"
 _TRANSIENT: Final = (Category.HTTP_5XX, Category.HTTP_429)
 
 
@@ -52,6 +54,22 @@ class SqsDeadLetterReader(SqsAdapter):
                 error.category,
                 hint=f"{remedy} run redrive dead import {self._settings.name} again, which stores no duplicates",
             ) from None
+
+    async def check_owner(self, ledger_id: str, *, claim: bool) -> bool:
+        """The claim is a tag on the queue."""
+        url = await self._url(self._settings.dead_queue)
+        try:
+            owner = (await self._call("list_queue_tags", QueueUrl=url)).get("Tags", {}).get(_OWNER_TAG)
+            if owner is None and claim:
+                await self._call("tag_queue", QueueUrl=url, Tags={_OWNER_TAG: ledger_id})
+        except BrokerError as error:
+            if error.category in (Category.CREDENTIAL_REFUSED, Category.REJECTED):
+                return False
+            raise
+        if owner not in (None, ledger_id):
+            release = f"run: aws sqs untag-queue --queue-url {shlex.quote(url)} --tag-keys {_OWNER_TAG}"
+            raise DeadLettersClaimed(self._settings.name, self._settings.dead_queue, release)
+        return True
 
     async def check_peek(self) -> None:
         """Refuse a dead-letter queue with a redrive policy, and make later receives hide messages only briefly."""

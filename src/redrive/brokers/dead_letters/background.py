@@ -103,7 +103,7 @@ class _Import(Duty):
             await self._stops.record("failing")
             await self._disconnect()  # the role expires, which spaces out the attempts
             raise
-        if self._importer is not None or self._stops.is_stopped:  # a worker that imports nothing ends only its own stop
+        if result is not IDLE or self._stops.is_stopped:  # a worker that imports nothing ends only its own stop
             await self._stops.record(None)
         return result
 

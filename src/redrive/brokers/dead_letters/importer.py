@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 
 from redrive.brokers.broker import Broker, ReceivedMessage
 from redrive.brokers.dead_letters import formats
-from redrive.brokers.dead_letters.readers import open_reader
+from redrive.brokers.dead_letters.readers import DestructiveReader, open_reader
 from redrive.brokers.dead_letters.source import DeadLetterSource
 from redrive.brokers.dead_letters.store import store
 from redrive.brokers.dead_letters.watch import ReplayWatch
@@ -23,6 +23,8 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
+from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak
@@ -41,6 +43,8 @@ class Importer:
         self._ledger, self._source, self._actor = ledger, source, actor
         self._broker = reader or open_reader(source.queue)
         self._watches = [ReplayWatch(ledger, source, queue, self._broker) for queue in source.origins]
+        self._is_owner: bool | None = None
+        """Whether this ledger has claimed the queue. None before the first read, and if reading removes nothing."""
         self.counts = Counter[str]()
         """Running totals, under the names in :data:`redrive.brokers.dead_letters.store.COUNTS`."""
 
@@ -84,6 +88,8 @@ class Importer:
             return foreign_letters.topology(tx, self._source.key)
 
         topology = await self._ledger.read(read_topology)
+        if self._is_owner is None and isinstance(self._broker, DestructiveReader):
+            self._is_owner = await self._broker.check_owner(await self._ledger.read(read_ledger_id), claim=True)
         started_at = self._ledger.estimate()
         if batch := await self._broker.receive(size, wait_s, dead=True):
             await self._import_batch(batch, topology)
@@ -110,7 +116,10 @@ class Importer:
         readable, problems = [], []
         for received in batch:
             try:
-                readable.append((received, formats.read(self._source.queue.kind, received, topology)))
+                dead_letter = formats.read(self._source.queue.kind, received, topology)
+                if self._is_owner is False and dead_letter.origin not in (*topology.queues, UNKNOWN_ORIGIN):
+                    raise _unclaimed_error(self._source.queue, received, dead_letter.origin)
+                readable.append((received, dead_letter))
             except InvalidInput as error:
                 problems.append(error)
         await self._broker.ack(await self._store_each(readable, problems))
@@ -186,6 +195,13 @@ def _hidden_messages_error(queue: QueueSettings, imported: int, hidden: int) -> 
         f"imported {imported:,}, but {queue.dead} still has {hidden:,} in flight or delayed",
         param="queue",
         hint=f"stop its other readers, wait for its visibility timeout, then run: redrive dead import {queue.name}",
+    )
+
+
+def _unclaimed_error(queue: QueueSettings, received: ReceivedMessage, origin: str) -> InvalidInput:
+    return InvalidInput(
+        f"{formats.name_message(queue.kind, received)} may belong to another ledger, because it failed in {origin}, "
+        f"which is not configured, and the broker does not permit this ledger to claim {queue.dead}"
     )
 
 

@@ -19,6 +19,13 @@ _READERS: Final = {"sqs": "SqsDeadLetterReader", "rabbitmq": "RabbitMqDeadLetter
 class DestructiveReader(Protocol):
     """An adapter for a broker on which receiving a dead letter has side effects."""
 
+    async def check_owner(self, ledger_id: str, *, claim: bool) -> bool:
+        """Raise :class:`DeadLettersClaimed` if another ledger has the queue. With ``claim``, take an unclaimed one.
+
+        Return False if the broker does not permit claims.
+        """
+        ...
+
     async def check_peek(self) -> None:
         """Raise :class:`Conflict` if receiving a dead letter and returning it could lose it. Receives nothing."""
         ...
