@@ -138,6 +138,7 @@ def test_rabbitmq_replay_returns_a_dead_letter_unchanged_to_its_source_queue_onl
         assert client.send(decode(encode(dead.message))) == [OK]
     method, properties, body = channel.basic_get(queue, auto_ack=True)
     assert properties.headers.pop(ID_HEADER)
+    assert properties.headers.pop("redrive-check")
     assert (method.routing_key, body) == ("order.paid", b"\xff\x00")
     assert vars(properties) == vars(pika.BasicProperties(headers=headers, priority=3, delivery_mode=2))
     assert isinstance(properties.headers["long"], pika.data.LongLong)
