@@ -1539,6 +1539,7 @@ CREATE TABLE worker_deployment (
   since_at bigint NOT NULL,
   seen_at bigint NOT NULL,
   expires_at bigint NOT NULL,
+  names text,
   CONSTRAINT worker_deployment_pkey PRIMARY KEY (digest)
 );
 

@@ -1402,7 +1402,7 @@ CREATE TABLE worker_deployment (
   since_at    INTEGER NOT NULL,
   seen_at     INTEGER NOT NULL,
   expires_at  INTEGER NOT NULL
-) STRICT;
+, names TEXT) STRICT;
 
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,

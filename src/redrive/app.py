@@ -274,7 +274,7 @@ class Redrive(
     @property
     def limits(self) -> Limits:
         """API to set, clear and list rate, concurrency and queue depth limits."""
-        return Limits(self.ledger, self._configured_limits, self._declared_rates)
+        return Limits(self.ledger, self._configured_limits, self._declared_rates, self.name)
 
     @property
     def operations(self) -> Operations:

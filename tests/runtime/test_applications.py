@@ -78,16 +78,19 @@ def catalog(app):
 @pytest.mark.parametrize("names", [("billing", "shop"), (None, "shop"), ("billing", None), (None, None)], ids=str)
 def test_worker_with_another_applications_schedule_name_is_refused_and_changes_nothing(fleet, names):
     owner = fleet.work(names[0], "bill", HOURLY, ["invoice.paid"])
+    fleet.clock.advance("3d")
+    intruder = fleet.app(names[1], "ship", HOURLY, ["order.sent"])
+    listed = catalog(owner)  # init() declares the catalog of a named application
     with pytest.raises(ConfigError, match="nightly"):
-        fleet.work(names[1], "ship", HOURLY, ["order.sent"], after="3d")
-    assert catalog(owner) == {"invoice.paid"}
+        intruder.run(burst=True)
+    assert catalog(owner) == listed
     assert [view.handler for view in owner.schedules.list()] == ["bill"]
 
 
 @pytest.mark.critical
 @pytest.mark.promise("schedule-application")
 def test_one_of_two_applications_that_start_together_is_refused(fleet):
-    apps = [fleet.app(name, "bill", HOURLY) for name in ("billing", "shop")]
+    apps = [fleet.app(name, name, HOURLY) for name in ("billing", "shop")]
     with ThreadPoolExecutor(2) as pool:
         starts = [pool.submit(start_deployment, AppInternals(app), is_burst=False) for app in apps]
     assert {type(start.exception()) for start in starts} == {ConfigError, type(None)}
@@ -112,6 +115,17 @@ def test_renamed_application_continues_its_schedules_once_its_old_name_is_forgot
     assert forget_application(app.ledger, "billing", actor="ada", reason="renamed") == ["nightly"]
     fleet.work("payments", "bill", HOURLY)
     assert (fleet.runs, fleet.decisions()) == (["payments"] * 2, ["run"] * 2)
+
+
+@pytest.mark.promise("schedule-application")
+def test_schedule_moves_with_its_position_once_its_application_is_deployed_without_it(fleet):
+    fleet.work("billing", "bill", HOURLY)
+    fleet.work("billing", "bill", after="1m")
+    fleet.clock.advance("1h")
+    fleet.work("shop", "ship", HOURLY)
+    assert (fleet.runs, fleet.decisions()) == (["shop"], ["run"])
+    with pytest.raises(ConfigError, match="nightly"):
+        fleet.work("billing", "bill", HOURLY)
 
 
 @pytest.mark.parametrize("name", ["billing", "default"])

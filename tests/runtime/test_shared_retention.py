@@ -63,14 +63,39 @@ def test_longer_period_of_a_stopped_application_applies(url, deploy, clock, sche
 @pytest.mark.parametrize(("name", "retention"), [("billing", None), ("billing", "delivered=forever"), (None, None)])
 def test_history_of_another_application_is_kept_until_it_is_forgotten(url, deploy, clock, name, retention):
     deploy("bill", retention, name=name)
-    shop = deploy("bill", "delivered=1h", name="shop")
+    shop = deploy("ship", "delivered=1h", name="shop")
     clock.advance("1d")
     shop.run(burst=True)
-    assert count_jobs(url) == 1
+    assert count_jobs(url) == 2
     ok("ledger", "forget-application", name or "default", "--reason", "retired", "--ledger", url)
     clock.advance("2h")
     shop.run(burst=True)
     assert count_jobs(url) == 0
+
+
+@pytest.mark.promise("retention-shared")
+@pytest.mark.parametrize("way", ["library", "init", "ledger migrate"])
+def test_longer_period_of_an_application_without_workers_applies(url, deploy, clock, monkeypatch, way):
+    shop = deploy("ship", "delivered=1h", name="shop")
+    if way == "library":
+        with Redrive(url, name="billing", retention="delivered=forever") as billing:
+            billing.init()
+    else:
+        monkeypatch.setenv("REDRIVE_NAME", "billing")
+        monkeypatch.setenv("REDRIVE_RETENTION", "delivered=forever")
+        ok(*way.split(), "--ledger", url)
+        monkeypatch.delenv("REDRIVE_NAME")
+    clock.advance("8d")
+    shop.run(burst=True)
+    assert count_jobs(url) == 1
+
+
+def test_periods_that_are_not_recorded_are_not_reported_as_in_effect(url, deploy, clock, monkeypatch):
+    clock.advance("2d")
+    shop = deploy("ship", "delivered=1h", name="shop")
+    monkeypatch.setenv("REDRIVE_RETENTION", "delivered=forever")
+    assert "not recorded" in read_checks(url)["shared retention"]["value"]
+    assert str(shop.retention) in ok("status", "--ledger", url).out
 
 
 @pytest.mark.parametrize("name", ["shop", None])

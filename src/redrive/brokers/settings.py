@@ -1,5 +1,6 @@
 """The ``[queues.NAME]`` tables. Errors never quote a value, which may contain a credential."""
 
+import hashlib
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass
@@ -274,6 +275,16 @@ class QueueSettings:
         except (InvalidInput, SecretUnavailable) as error:
             raise ConfigError(f"queues.{self.name}: {error.message}", param="queues", hint=error.hint) from None
         return url
+
+    def address_digest(self) -> str | None:
+        """Return a hash of the place to which messages are published, or None if the URL is unavailable."""
+        try:
+            url = urlsplit(self.resolve_url() if self.url else "")
+        except ConfigError:
+            return None
+        broker = (self.kind, self.region, url.hostname, url.port, url.path.strip("/"), self.prefix)
+        route = (self.queue, self.exchange, self.routing_key)
+        return hashlib.sha256(repr((broker, route)).encode()).hexdigest()[:16]
 
 
 OPTIONS: Final = options_of(QueueSettings)

@@ -277,6 +277,22 @@ class Limit:
             when_full=WhenFull.REFUSE if has_depth else template.when_full,
         )
 
+    def stricter(self, other: Limit) -> Limit:
+        """Return the stricter value of each field that either limit sets."""
+        both = (self, other)
+        rates = [(limit.rate, limit.burst or limit.rate.default_burst) for limit in both if limit.rate]
+        depths = [(limit.max_waiting, limit.when_full) for limit in both if limit.max_waiting]
+        max_waiting, when_full = min(depths, default=(None, WhenFull.REFUSE))
+        return Limit(
+            rate=max((rate for rate, _ in rates), key=lambda rate: (rate.interval_ns, rate.tokens), default=None),
+            burst=min((burst for _, burst in rates), default=None),
+            concurrency=min((limit.concurrency for limit in both if limit.concurrency), default=None),
+            weight=min((limit.weight for limit in both if limit.weight != 1), default=1),
+            max_waiting=max_waiting,
+            when_full=when_full,
+            exempt=self.exempt and other.exempt,
+        )
+
 
 def blocks_destination(outcome: Outcome) -> bool:
     """Return whether the outcome blocks its destination: a 429, a 503 with Retry-After, or ``Retry(block=True)``."""

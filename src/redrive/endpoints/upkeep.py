@@ -46,17 +46,22 @@ def check_template(
 
 def adopt_template(ledger: Ledger, template: EndpointTemplate) -> None:
     """Store a starting worker's template, and apply it to every endpoint."""
-    ledger.transact_sync(partial(store_template, template=template), "operator")
-    _update_endpoints(ledger, template, threading.Event())
+    stored = ledger.transact_sync(partial(store_template, template=template), "operator")
+    _update_endpoints(ledger, stored, threading.Event())
 
 
-def store_template(tx: Tx, now: int, template: EndpointTemplate) -> None:
-    """Store a template, except its catalog. :func:`maintain` applies it to the endpoints."""
+def store_template(tx: Tx, now: int, template: EndpointTemplate) -> EndpointTemplate:
+    """Store a template, except its catalog, and return the result. :func:`maintain` applies it to the endpoints."""
     deployments.lock(tx, now)
     stored = stored_template(tx)
+    if stored is not None and template._spec == DEFAULT_TEMPLATE._spec:
+        current = deployments.unreplaced(deployments.list_deployments(tx, now), now)
+        if len({entry.application for entry in current if entry.template}) > 1:
+            return stored  # an application that only declares an empty catalog must not reset another's settings
     merged = template if stored is None else _with_catalog(template, stored.catalog)
     if stored is None or stored._spec != merged._spec:
         store.save_template(tx, now, merged, SYSTEM_ACTOR)
+    return merged
 
 
 def merge_catalogs(tx: Tx, now: int, specs: Sequence[str]) -> None:

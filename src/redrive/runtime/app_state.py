@@ -8,6 +8,7 @@ from typing import Any, cast
 
 from redrive.domain.delivery import EventToInsert
 from redrive.domain.identity import is_id
+from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.errors import LedgerVersion, NotFound
 from redrive.jobs.tasks.lazy_imports import import_lazy_modules
 from redrive.ledger.base import PublishRequest
@@ -24,6 +25,7 @@ from redrive.worker.error_details import package_of
 lazy from redrive.domain.limits import Gate, Rate
 lazy from redrive.operations.context import ManagementApis
 lazy from redrive.runtime import embedded
+lazy from redrive.runtime.deployment import declare_application
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.runtime.sweep_handlers import CleanupPolicies
 lazy from redrive.sweeps.policies.policy import RetentionPolicy
@@ -90,6 +92,10 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
     def _has_explicit_retention(self) -> bool:
         """Whether :attr:`retention` was set, rather than taken from ``default_retention`` or the ledger."""
         return self._retention is not None
+
+    def _declare(self) -> None:
+        if (app := AppInternals(self)).name != DEFAULT_APPLICATION:
+            declare_application(app, self.ledger)
 
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         if self._retention is None and self._default_retention is None:

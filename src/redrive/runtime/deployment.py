@@ -1,34 +1,60 @@
 """Tells the ledger what an application declares, and forgets the declarations of one that is gone."""
 
-from typing import Final
+from typing import Any, Final
 
 from redrive.domain.actor import Role, require_permission
+from redrive.domain.handlers import CLEANUP, SWEEPS, WEBHOOK
 from redrive.domain.ports import LIVE_US
-from redrive.domain.schedule import Schedule
 from redrive.domain.values import DEFAULT_APPLICATION, check_reason, check_slug
-from redrive.errors import ConfigError, Conflict, NotFound
+from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import deployments, handlers, schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.deployments import Deployment
+from redrive.ledger.tables.subscriptions import read_catalog
 from redrive.ledger.tx import Tx
+from redrive.runtime.collisions import refuse_collisions, without_catalog
 lazy from redrive.endpoints import upkeep
+lazy from redrive.operations.limits.service import dump_limits
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.endpoint_template import parse_stored_template
 
-_SET_NAMES: Final = 'give each application its own name, as in Redrive(name="billing"), and its own schedule names'
+CELERY_PREFIXES: Final = ("celery.", "redrive.celery.")
+"""Prefixes of the handlers that every Celery application has. Their jobs belong to the task that they name."""
 
 
-def describe_deployment(app: AppInternals) -> Deployment:
-    """Return what the application's workers declare."""
+def describe_deployment(app: AppInternals, *, is_worker: bool = True) -> Deployment:
+    """Return what the application's workers declare, or the part that also applies without workers."""
+    digests = {name: schedules.deployment_digest(schedule) for name, schedule in app.known_schedules.items()}
+    names = _worker_names(app) if is_worker else {}
+    names["service"] = {name: service.digest() for name, service in (app.services or {}).items()}
+    names["capture"] = {name: app.name for name, queue in app.queues.items() if queue.kind == "celery"}
+    if (template := app.endpoint_template) is not None and template.event_types is not None:
+        names["catalog"] = {"event_types": len(template.catalog)}
     return Deployment(
         app.name,
         deployments.own_handlers(app.job_handlers),
-        {name: schedules.deployment_digest(schedule) for name, schedule in app.known_schedules.items()},
+        digests if is_worker else None,
         app.retention if app.has_explicit_retention else None,
-        None if app.endpoint_template is None else app.endpoint_template._spec,
+        None if template is None else template._spec,
+        {kind: definitions for kind, definitions in names.items() if definitions},
     )
+
+
+def _worker_names(app: AppInternals) -> dict[str, dict[str, Any]]:
+    """Return the names that only workers declare. Code cannot be compared, so its definition is its application."""
+    names = {"limit": dump_limits(app.limits)}
+    if app.name == DEFAULT_APPLICATION:  # it collides with none
+        return names
+    jobs = {name: job for name, job in app.job_handlers.items() if not app.worker_settings._excludes(name)}
+    shared = {WEBHOOK, *SWEEPS, *(queue.handler for queue in app.queues.values())}
+    own = [name for name, job in jobs.items() if not (job.is_dispatcher or name.startswith(CELERY_PREFIXES))]
+    names["handler"] = {name: app.name for name in own if name not in shared}
+    names["queue"] = {name: queue.address_digest() for name, queue in app.queues.items() if queue.handler in jobs}
+    if CLEANUP in jobs:
+        names["cleanup policy"] = dict.fromkeys(app.cleanup_policies.known.configured, app.name)
+    return names
 
 
 def start_deployment(app: AppInternals, *, is_burst: bool) -> None:
@@ -37,12 +63,10 @@ def start_deployment(app: AppInternals, *, is_burst: bool) -> None:
 
     def write(tx: Tx, now: int) -> None:
         deployments.lock(tx, now)
-        others = deployments.unreplaced(deployments.list_deployments(tx, now), now)
-        states = {state.name: state for state in schedules.list_schedules(tx, now)}
-        for name, schedule in sorted(app.known_schedules.items()):
-            _refuse_unnamed_collision(own, name, others)
-            if name not in states or states[name].application != own.application:
-                _claim_schedule(tx, now, own.application, schedule)
+        for schedule in refuse_collisions(tx, now, own, app.known_schedules):
+            # Its position stays, so no run is lost or repeated.
+            state = schedules.lock_or_insert(tx, now, schedule)
+            schedules.save_progress(tx, state.defined_as(schedule)._replace(application=own.application))
         _record(tx, now, own, is_burst=is_burst)
 
     app.ledger.transact_sync(write, "maintenance")
@@ -61,15 +85,21 @@ def refresh_deployment(ledger: Ledger, own: Deployment, worker: int) -> None:
     ledger.transact_sync(write, "maintenance")
 
 
-def declare_catalog(app: AppInternals) -> None:
-    """Store the application's event catalog, so that SQL can publish a new type before a worker with it starts."""
-    own = describe_deployment(app)._replace(schedules=None, retention=None)
+def declare_application(app: AppInternals, ledger: Ledger) -> None:
+    """Record what applies before or without the application's workers, or raise :class:`ConfigError`. Blocks.
+
+    For example, SQL can then publish a new event type. Without a name, only the endpoint template is recorded.
+    """
+    own = describe_deployment(app, is_worker=False)
+    if app.name == DEFAULT_APPLICATION:
+        own = own._replace(retention=None, names={})
 
     def write(tx: Tx, now: int) -> None:
         deployments.lock(tx, now)
+        refuse_collisions(tx, now, own, {})
         _record(tx, now, own)
 
-    app.ledger.transact_sync(write, "operator")
+    ledger.transact_sync(write, "operator")
 
 
 def forget_application(ledger: Ledger, name: str, *, actor: str, reason: str) -> list[str]:
@@ -108,40 +138,7 @@ def _record(tx: Tx, now: int, own: Deployment, *, is_burst: bool = False) -> str
 
 def _store_catalog(tx: Tx, now: int) -> None:
     current = deployments.unreplaced(deployments.list_deployments(tx, now), now)
+    if without_catalog(current) and not read_catalog(tx):
+        return  # the first catalog would stop that application's events
     if specs := [entry.template for entry in sorted(current, key=lambda entry: entry.number) if entry.template]:
         upkeep.merge_catalogs(tx, now, specs)
-
-
-def _claim_schedule(tx: Tx, now: int, application: str, schedule: Schedule) -> None:
-    """Make a schedule the application's own. Its position stays, so no run is lost or repeated.
-
-    An identical schedule of the default application passes to a named one, and the workers from before the naming can
-    still run it.
-    """
-    state = schedules.lock_or_insert(tx, now, schedule)
-    owner = state.application or application
-    is_identical = state.definition == schedules.definition_digest(schedule)
-    if owner != application and not (is_identical and DEFAULT_APPLICATION in (owner, application)):
-        raise _collision_error(schedule.name, f"application {owner}", owner)
-    if state.application in (None, DEFAULT_APPLICATION):
-        schedules.save_progress(tx, state.defined_as(schedule)._replace(application=application))
-
-
-def _refuse_unnamed_collision(own: Deployment, schedule: str, others: list[Deployment]) -> None:
-    """Refuse a schedule that an unnamed application defines differently, if that has none of our handlers."""
-    digest = (own.schedules or {})[schedule]
-    for other in others:
-        is_unnamed = own.application == other.application == DEFAULT_APPLICATION
-        is_different = (other.schedules or {}).get(schedule, digest) != digest
-        if is_unnamed and is_different and own.handlers.isdisjoint(other.handlers):
-            owner = f"another application without a name, which has handler {min(other.handlers)}"
-            raise _collision_error(schedule, owner, DEFAULT_APPLICATION)
-
-
-def _collision_error(schedule: str, owner: str, owner_name: str) -> ConfigError:
-    return ConfigError(
-        f"schedule {schedule!r} belongs to {owner}",
-        param="schedules",
-        hint=f"{_SET_NAMES}; only if that is an earlier version of this application, stop its workers and run: "
-        f"redrive ledger forget-application {owner_name} --reason renamed",
-    )

@@ -195,7 +195,9 @@ def alert_receiver(app: AppInternals, setting: AlertTarget) -> JobHandler | Aler
 
 
 def _service_duty(app: AppInternals) -> Duty:
-    services = None if app.services is None else DeclaredServices(app.ledger, app.services, app.address_policy)
+    services = None
+    if app.services is not None:
+        services = DeclaredServices(app.ledger, app.services, app.address_policy, app.name)
     return FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(partial(_maintain_services, app, services), reuse=True))
 
 

@@ -396,7 +396,7 @@ async def prepare_ledger(app: AppInternals, stopping: asyncio.Event, *, is_burst
             store = partial(ledger.transact_sync, app.cipher.store_hash_key, "maintenance")
             await run_unless_stopped(stopping, to_daemon_thread(store))
     if app.services is not None:
-        services = DeclaredServices(app.ledger, app.services, app.address_policy)
+        services = DeclaredServices(app.ledger, app.services, app.address_policy, app.name)
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))
     if app.configured_limits is not None or app.declared_rates:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))

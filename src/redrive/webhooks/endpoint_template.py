@@ -177,9 +177,9 @@ class EndpointTemplate:
         InvalidInput: A setting is invalid.
     """
 
-    event_types: Mapping[str, Any] | tuple[CatalogEntry, ...] = option(
-        (),
-        _read_catalog,
+    event_types: Mapping[str, Any] | tuple[CatalogEntry, ...] | None = option(
+        None,
+        lambda raw, name: None if raw is None else _read_catalog(raw, name),
         "The only types that endpoints get, each with a ``description``, an ``example`` payload and a ``version``.",
         default_text="none, so endpoints can get every type",
     )
@@ -275,8 +275,8 @@ class EndpointTemplate:
     @property
     def catalog(self) -> tuple[CatalogEntry, ...]:
         """The event types that customers see and receive."""
-        assert isinstance(self.event_types, tuple)
-        return self.event_types
+        assert isinstance(self.event_types, tuple | None)
+        return self.event_types or ()
 
     @cached_property
     def catalog_names(self) -> frozenset[str]:

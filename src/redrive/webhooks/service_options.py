@@ -1,5 +1,7 @@
 """Reads the ``[services]`` table of the configuration."""
 
+import hashlib
+import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
@@ -48,6 +50,11 @@ class ServiceDeclaration:
     def resolve_url(self) -> str:
         """Return the URL, which is empty if its variable is not set in this process."""
         return os.environ.get(self.url.removeprefix("env:"), "").strip() if self.url.startswith("env:") else self.url
+
+    def digest(self) -> str | None:
+        """Return a hash of the declaration, or None if its URL's variable is not set in this process."""
+        contents = (url := self.resolve_url(), self.secrets, self.policy.version, self.rules.as_dict())
+        return hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()[:16] if url else None
 
     def applied_to(self, base: DestinationSettings) -> DestinationSettings:
         """Return ``base`` with the declared settings, other than the URL."""

@@ -2,7 +2,7 @@
 
 A table applies when the first process with it starts, and whenever all running workers have it. A deploy and a rollback
 therefore work alike. Applying a table never ends a destination or leaves a job type without one, because another
-version of the application may still publish it.
+version of the application may still publish it. The services and tables of other applications are left alone.
 """
 
 import hashlib
@@ -18,6 +18,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
 from redrive.domain.units import SECOND
+from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
@@ -25,7 +26,7 @@ from redrive.ledger.limits import limit_scopes, service_limits
 from redrive.ledger.limits.limit_scopes import CONFIGURATION
 from redrive.ledger.limits.scope_names import display_name
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.tables import destinations, event_type_uses
+from redrive.ledger.tables import deployments, destinations, event_type_uses
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import AddressPolicy
@@ -49,16 +50,20 @@ _FORCE_COMMAND: Final = "redrive init --force-services"
 class DeclaredServices:
     """The services that one process declares. Methods block."""
 
-    def __init__(self, ledger: Ledger, declared: Mapping[str, ServiceDeclaration], guard: AddressPolicy) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        declared: Mapping[str, ServiceDeclaration],
+        guard: AddressPolicy,
+        application: str = DEFAULT_APPLICATION,
+    ) -> None:
         self._ledger = ledger
         self._declared = declared
         self._guard = guard
+        self._application = application
         self._urls = {name: service.resolve_url() for name, service in declared.items()}
-        contents = [
-            (name, self._urls[name], service.secrets, service.policy.version, service.rules.as_dict())
-            for name, service in declared.items()
-        ]
-        self._digest = hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()
+        contents = [(name, service.digest()) for name, service in declared.items()]
+        self._digest = hashlib.sha256(json.dumps(contents).encode()).hexdigest()
 
     def apply(self, *, force: bool = False, actor: str = CONFIGURATION, is_worker: bool = False) -> list[str]:
         """Apply the declarations, and describe each changed service. :meth:`check` explains any others.
@@ -72,8 +77,10 @@ class DeclaredServices:
         def write(tx: Tx, now: int) -> list[str]:
             may_apply = force or not self._is_contested(tx, now)
             if is_worker:
-                _record_use(tx, now, self._digest)
-            return self._save_changes(tx, now, actor, force=force) if may_apply and any(self._changes(tx)) else []
+                _record_use(tx, now, f"{self._digest} {self._application}")
+            if not (may_apply and any(self._changes(tx, now))):
+                return []
+            return self._save_changes(tx, now, actor, force=force)
 
         return self._ledger.transact_sync(write, "operator")
 
@@ -91,7 +98,7 @@ class DeclaredServices:
         tx.rows(sql("limit_scopes_lock"))  # serializes concurrent starts
         for row in _internal_rows(tx).values():
             tx.rows(sql("destination_lock"), (row.destination_id,))
-        limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
+        limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx, now))
         self._refuse_silent_resets(changes)
         for change in changes:
             _save(tx, now, change, actor, reason=_FORCE_COMMAND if force else None)
@@ -106,11 +113,27 @@ class DeclaredServices:
 
     def _is_contested(self, tx: Tx, now: int) -> bool:
         """Return whether some running workers have this table and others do not, as during a rolling deploy."""
-        in_use = _tables_in_use(tx, now)
+        in_use = self._tables_in_use(tx, now)
         return self._digest in in_use and len(in_use) > 1
 
-    def _changes(self, tx: Tx) -> Iterator[ServiceChange]:
-        rows = _internal_rows(tx)
+    def _tables_in_use(self, tx: Tx, now: int) -> set[str]:
+        """Return the tables of this application's workers. Those without a name may belong to any application."""
+        digests = set()
+        for report, seen_at in tx.rows(sql("services_in_use")):
+            digest, _, application = report.partition(" ")
+            names = {application or DEFAULT_APPLICATION, self._application}
+            if now - seen_at < _IN_USE_US and len(names - {DEFAULT_APPLICATION}) < 2:
+                digests.add(digest)
+        return digests
+
+    def _own_rows(self, tx: Tx, now: int) -> dict[str, DestinationRow]:
+        """Return the internal destinations, except the services that only other applications declare."""
+        others = deployments.list_others(tx, now, self._application)
+        foreign = {name for entry in others for name in entry.names.get("service", ())} - self._declared.keys()
+        return {name: row for name, row in _internal_rows(tx).items() if name not in foreign}
+
+    def _changes(self, tx: Tx, now: int) -> Iterator[ServiceChange]:
+        rows = self._own_rows(tx, now)
         for name in sorted({*rows, *self._declared}):
             row = rows.get(name)
             stored_rules = None if row is None else row.service
@@ -154,7 +177,7 @@ class DeclaredServices:
 
     def _findings(self, tx: Tx) -> Iterator[CheckResult]:
         now = ledger_now(tx, self._ledger.estimate())
-        if changes := list(self._changes(tx)):
+        if changes := list(self._changes(tx, now)):
             problem = "this file's [services] table is not in effect"
             differences = f"applying it would change {', '.join(change.describe() for change in changes)}"
             if self._is_contested(tx, now):
@@ -164,10 +187,10 @@ class DeclaredServices:
                 self._refuse_silent_resets(changes)
                 yield warning("services", f"{problem}; {differences}", "to apply it, run: redrive init")
             return
-        if (in_use := _tables_in_use(tx, now)) and self._digest not in in_use:
+        if (in_use := self._tables_in_use(tx, now)) and self._digest not in in_use:
             problem = "the running workers have another [services] table, and will restore it"
             yield warning("services", problem, "restart them with this file and these variables")
-        for name, row in _internal_rows(tx).items():
+        for name, row in self._own_rows(tx, now).items():
             if row.service is not None:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
                 yield from _check_long_types(tx, row, row.service)
@@ -196,10 +219,6 @@ class DeclaredServices:
             )
             return warning(label, f"{name} still gets {', '.join(kept)} jobs, which job_types no longer lists", advice)
         return ok(label, service.summary)
-
-
-def _tables_in_use(tx: Tx, now: int) -> set[str]:
-    return {digest for digest, seen_at in tx.rows(sql("services_in_use")) if now - seen_at < _IN_USE_US}
 
 
 def _record_use(tx: Tx, now: int, digest: str) -> None:

@@ -209,7 +209,10 @@ class WorkerSettings:
         is_included = any(fnmatchcase(handler, pattern) for pattern in self.handlers) or (
             any(map(self._runs, django_queues)) if django_queues else not self.handlers
         )
-        return is_included and not any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
+        return is_included and not self._excludes(handler)
+
+    def _excludes(self, handler: str) -> bool:
+        return any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
 
     def _for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""

@@ -17,9 +17,10 @@ from redrive.cli.command import COMMON_SETTINGS, command, offer_other_ledger, se
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.config.settings import FILE
-from redrive.errors import InvalidInput, RedriveError
+from redrive.domain.values import DEFAULT_APPLICATION
+from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger import opening
-from redrive.ledger.checks import CheckResult, check_retention, ok, warning
+from redrive.ledger.checks import CheckResult, check_from_error, check_retention, ok, warning
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.tables.retention import history_start, store_default_rules
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
@@ -38,7 +39,9 @@ lazy from redrive.health.pools import check_pools
 lazy from redrive.health.storage import check_storage, read_retention
 lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 lazy from redrive.ledger.sqlite.connect import wal_defect
-lazy from redrive.runtime.deployment import declare_catalog
+lazy from redrive.ledger.tables.deployments import list_deployments
+lazy from redrive.runtime.collisions import refuse_collisions
+lazy from redrive.runtime.deployment import declare_application, describe_deployment
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 lazy from redrive.webhooks.secret_checks import check_expiry
@@ -108,9 +111,9 @@ def init(session: CliSession, allow_published: AllowPublished = False, force_ser
         app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     has_recorded = options.record(created=created)
+    if app.name != DEFAULT_APPLICATION or app.endpoint_template is not None:
+        declare_application(AppInternals(app), app.ledger)
     changed_services = _apply_services(session, force=force_services)
-    if app.endpoint_template is not None:
-        declare_catalog(AppInternals(app))
     if not session.out.is_table:
         session.out.document(
             {
@@ -152,7 +155,7 @@ def init(session: CliSession, allow_published: AllowPublished = False, force_ser
 
 def _declared_services(app: Redrive) -> DeclaredServices | None:
     services = AppInternals(app).services
-    return None if services is None else DeclaredServices(app.ledger, services, app.address_policy)
+    return None if services is None else DeclaredServices(app.ledger, services, app.address_policy, app.name)
 
 
 def _apply_services(session: CliSession, *, force: bool) -> list[str]:
@@ -226,6 +229,8 @@ def migrate(
     applied = opening.create(
         app.url, app.environment, finish=finish, force=force, allow_published=allow_published, progress=session.out.note
     )
+    if app.name != DEFAULT_APPLICATION:
+        declare_application(AppInternals(app), app.ledger)
     applied_labels = [migration.label for migration in applied]
     pending_migrations = opening.pending_migrations(app.url).held
     if not session.out.is_table:
@@ -345,6 +350,9 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int:
     if has_schema and session.selected_tenant is None and not is_development:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_production(session, periods)
+    if has_schema and session.selected_tenant is None:
+        with contextlib.suppress(RedriveError):  # other checks report a failed import or an unreadable ledger
+            findings += _check_collisions(session)
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
         results = [check_result._asdict() for check_result in findings]
@@ -381,6 +389,21 @@ def _check_ledger(session: CliSession) -> list[CheckResult]:
             if is_hidden is not None and is_hidden():
                 return others
     return findings
+
+
+def _check_collisions(session: CliSession) -> list[CheckResult]:
+    """Report a declaration for which this application's workers would be refused. May reopen the application."""
+    now = session.app().ledger.estimate()
+    if not session.app().ledger.read_sync(lambda tx: list_deployments(tx, now)):
+        return []
+    session.import_app()
+    app = AppInternals(session.app(handlers=True))
+    own = describe_deployment(app)
+    try:
+        app.ledger.read_sync(lambda tx: refuse_collisions(tx, now, own, app.known_schedules))
+    except ConfigError as exc:
+        return [check_from_error("applications", exc)]
+    return []
 
 
 def _handler_names(session: CliSession) -> tuple[str, ...] | None:

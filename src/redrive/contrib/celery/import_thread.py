@@ -15,13 +15,15 @@ from redrive.brokers.claims import CLAIM_TIMEOUT_S, claim_queues
 from redrive.brokers.dead_letters.readers import ReportReader, open_reader
 from redrive.brokers.dead_letters.report_importer import ReportImporter
 from redrive.brokers.settings import QueueSettings
-from redrive.errors import LedgerError
+from redrive.domain.values import DEFAULT_APPLICATION
+from redrive.errors import ConfigError, LedgerError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
 from redrive.process import fork
 from redrive.process.event_loops import run_coroutine
 from redrive.process.greenlets import halt_if_forked
 from redrive.process.threads import start_thread
+from redrive.runtime.deployment import declare_application
 from redrive.worker.failures import FailureStreak
 lazy from redrive.runtime.internals import AppInternals
 
@@ -90,13 +92,18 @@ class ImportThread:
 
 
 def refuse_collision(app: Redrive, queue: QueueSettings) -> None:
-    """Exit if another ledger has claimed the queue. After an outage, the importer logs such a collision instead."""
-    refusals: list[ClaimRefused] = []
+    """Exit if another application has the capture's name, or another ledger its queue. An outage is ignored."""
+    refusals: list[ClaimRefused | ConfigError] = []
 
     def claim() -> None:
         try:
             with open_own_ledger(app) as ledger:
                 run_coroutine(claim_queues(ledger, [queue]))
+                if app.name != DEFAULT_APPLICATION:
+                    try:
+                        declare_application(AppInternals(app), ledger)
+                    except ConfigError as collision:
+                        refusals.append(collision)
         except ClaimRefused as refusal:
             refusals.append(refusal)
         except Exception:  # noqa: S110 - the importer reports an unusable ledger

@@ -256,6 +256,7 @@ class Producer(SubmitMixin):
         self._place, self._in_use = resolved_url, True
         if migrations and migrations[0].version == 1:
             self._report_new_ledger(progress)
+        self._declare()
         return [migration.label for migration in migrations]
 
     @property
@@ -272,6 +273,9 @@ class Producer(SubmitMixin):
 
     def _refuse_conflicts(self) -> None:
         """Raise if the configuration contradicts this object, in an application that has a configuration."""
+
+    def _declare(self) -> None:
+        """Record the declarations that other applications in the ledger must respect, if there are any."""
 
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         """Report the settings that a new ledger lacks, in an application that has such settings."""

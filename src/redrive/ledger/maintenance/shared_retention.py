@@ -32,9 +32,9 @@ def read_periods(ledger: Ledger, own: Deployment | None = None) -> dict[Retentio
 def effective_periods(tx: Tx, now: int, rules: RetentionRules | None) -> RetentionRules | None:
     """Return the periods that workers apply to the ledger, as seen by a process whose own periods are ``rules``."""
     deployments = binding(list_deployments(tx, now), now)
-    if rules is None:
-        purging = (entry.retention for entry in deployments if now - entry.seen_at < MAX_GAP_US)
-        rules = next(filter(None, purging), None)
+    if rules is None or any(entry.application != DEFAULT_APPLICATION for entry in deployments):
+        workers = (entry for entry in deployments if entry.schedules is not None and now - entry.seen_at < MAX_GAP_US)
+        rules = next((entry.retention for entry in workers if entry.retention is not None), rules)
     recorded = _periods_of(deployments)
     return longest_periods(rules, recorded) if rules is not None and recorded else rules
 
@@ -48,10 +48,13 @@ def check_periods(rules: RetentionRules | None, recorded: dict[RetentionRules, D
         if name == DEFAULT_APPLICATION:
             advice = "give each application that uses this ledger its own name and the same retention"
         effect = "they apply to the whole ledger" if rules is None else "the longest of each applies"
+        if rules is not None and longest_periods(other, [*recorded, rules]) != longest_periods(other, recorded):
+            effect = "this process's longer periods do not apply, because they are not recorded"
+            advice = "to record them, start a worker, or name this application and run redrive init"
         yield warning(
             "shared retention",
-            f"workers of application {name} have other retention periods ({other}), and {effect}",
-            f"{advice}; only if those workers are gone for good, run: "
+            f"application {name} has other retention periods ({other}), and {effect}",
+            f"{advice}; only if that application is gone for good, run: "
             f"redrive ledger forget-application {name} --reason retired",
         )
 

@@ -8,7 +8,7 @@ handlers to replace it.
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.handlers import SWEEPS, WEBHOOK
 from redrive.domain.ports import LIVE_US
@@ -32,10 +32,12 @@ class Deployment(NamedTuple):
     handlers: frozenset[str]
     """The result of :func:`own_handlers`. Empty if an upgrade found several retention periods."""
     schedules: Mapping[str, str] | None = None
-    """The digest of each schedule's definition. None if ``redrive init`` has declared only a catalog."""
+    """The digest of each schedule's definition. None if the process is not a worker, such as ``redrive init``."""
     retention: RetentionRules | None = None
     template: str | None = None
     """The endpoint template as JSON text."""
+    names: Mapping[str, Mapping[str, Any]] = frozendict()
+    """By kind, such as ``queue``, the definition of each other name that it declares. Unused kinds are absent."""
     digest: str = ""
     number: int = 0
     """The order in which the deployments first appeared."""
@@ -57,7 +59,9 @@ class Deployment(NamedTuple):
 
     def replaces(self, old: Deployment, now: int) -> bool:
         """Return whether this deployment ends the declarations of ``old``."""
-        if old.is_running or (self.schedules is None and old.schedules is not None):
+        # A process that is not a worker may not have imported the application, and then lacks some declarations.
+        knows_less = old.schedules is not None or not self.names.keys() >= old.names.keys()
+        if old.is_running or (self.schedules is None and knows_less):
             return False
         if now < old.expires_at:
             # An old worker that restarts during a deploy is seen later, but did not appear later.
@@ -87,10 +91,12 @@ def lock(tx: Tx, now: int) -> None:
 def list_deployments(tx: Tx, now: int) -> list[Deployment]:
     """Return the stored deployments, the most recently seen first."""
     deployments = []
-    for application, handlers, schedules, retention, *values in tx.rows(sql("deployment_list"), (now - LIVE_US,)):
+    for row in tx.rows(sql("deployment_list"), (now - LIVE_US,)):
+        application, handlers, schedules, retention, template, names, *usage = row
         rules = None if retention is None else parse_stored_rules(retention)
         definitions = None if schedules is None else json.loads(schedules)
-        deployments.append(Deployment(application, frozenset(json.loads(handlers)), definitions, rules, *values))
+        declared = (frozenset(json.loads(handlers)), definitions, rules, template, json.loads(names or "{}"))
+        deployments.append(Deployment._make((application, *declared, *usage)))
     return deployments
 
 
@@ -100,20 +106,32 @@ def unreplaced(deployments: Sequence[Deployment], now: int) -> list[Deployment]:
 
 
 def binding(deployments: Sequence[Deployment], now: int) -> list[Deployment]:
-    """Return the workers' deployments whose history must be kept: those that are unreplaced or may run again."""
+    """Return the deployments whose history must be kept: the unreplaced ones, and those whose workers may run again."""
     digests = {deployment.digest for deployment in unreplaced(deployments, now)}
     return [
-        deployment
-        for deployment in deployments
-        if deployment.schedules is not None and (deployment.digest in digests or deployment.is_in_use(now))
+        entry
+        for entry in deployments
+        if (entry.schedules is not None and entry.is_in_use(now))
+        or (entry.digest in digests and (entry.schedules is not None or entry.application != DEFAULT_APPLICATION))
     ]
+
+
+def list_others(tx: Tx, now: int, application: str) -> list[Deployment]:
+    """Return the unreplaced deployments of the other applications, the newest last.
+
+    The default application counts only while it is in use, because it may be this one before it had a name.
+    """
+    current = sorted(unreplaced(list_deployments(tx, now), now), key=lambda entry: entry.number)
+    others = [entry for entry in current if entry.application != application]
+    return [entry for entry in others if entry.application != DEFAULT_APPLICATION or entry.is_in_use(now)]
 
 
 def record(tx: Tx, now: int, new: Deployment, *, is_burst: bool = False) -> str:
     """Record that a deployment is in use, delete those replaced long ago, and return its digest. Call after `lock`."""
     schedules = None if new.schedules is None else json.dumps(new.schedules, sort_keys=True)
     retention = None if new.retention is None else str(new.retention)
-    values = (new.application, json.dumps(sorted(new.handlers)), schedules, retention, new.template)
+    names = json.dumps(new.names, sort_keys=True)
+    values = (new.application, json.dumps(sorted(new.handlers)), schedules, retention, new.template, names)
     digest = hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
     stored = list_deployments(tx, now)
     if new.schedules is None:

@@ -6,7 +6,7 @@ import builtins
 import json
 import logging
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from itertools import islice
 from typing import Any, Literal, TypedDict, Unpack
 
@@ -16,14 +16,14 @@ from redrive.domain.actor import Role
 from redrive.domain.etags import ETag, check_etag
 from redrive.domain.identity import is_id
 from redrive.domain.limits import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
-from redrive.domain.values import check_label
+from redrive.domain.values import DEFAULT_APPLICATION, check_label
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, limit_scopes, scope_names, service_limits
 from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.stored_scopes import list_rows, load_rows
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations
+from redrive.ledger.tables import deployments, destinations
 from redrive.ledger.tx import Tx
 from redrive.operations.limits.scopes import LimitScope
 lazy from redrive.health.why import Insight
@@ -98,8 +98,10 @@ class Limits:
         ledger: Ledger,
         configured: Mapping[Gate, Limit] | None = None,
         declared_rates: Mapping[Gate, Rate | None] | None = None,
+        application: str = DEFAULT_APPLICATION,
     ) -> None:
         self._ledger = ledger
+        self._application = application
         self._configured = dict(configured or {})
         # An application that configures no limits must not remove those of another one on the ledger.
         self._own_scopes = declared_rates.keys() if declared_rates and configured is None else None
@@ -184,7 +186,7 @@ class Limits:
             new_limit = replace(current, **changes)
             if new_limit.empty and not before.empty:
                 return limit_scopes.clear_limit(
-                    tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
+                    tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx, now)
                 )
             if error := scope_names.pattern_error(tx, scope):
                 raise error
@@ -216,7 +218,8 @@ class Limits:
                 tx.rows(sql("limit_scopes_lock"))
                 if not (current := limit_scopes.get_limit(tx, scope)).empty:  # otherwise it is not found
                     check_etag(seen, current.etag, f"the limit on {scope}")
-            limit_scopes.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx))
+            configured = self._configured_by_id(tx, now)
+            limit_scopes.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=configured)
             return LimitScope.of(scope)
 
         return self._ledger.transact_sync(write)
@@ -252,16 +255,23 @@ class Limits:
         """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
 
         def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
-            limits = self._configured_by_id(tx)
+            deployments.lock(tx, now)  # or this could remove the limits of an application that starts meanwhile
+            limits = self._configured_by_id(tx, now)
             limit_scopes.apply_configured(tx, now, limits, actor=actor, only=self._own_scopes)
             return [error for scope in limits if (error := scope_names.pattern_error(tx, scope))]
 
         for error in self._ledger.transact_sync(write):
             _log.warning("%s; in the configuration, %s", error.message, error.hint)
 
-    def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
-        """Return the configured limits, with the concurrency of internal destinations and job types as defaults."""
+    def _configured_by_id(self, tx: Tx, now: int) -> dict[Gate, Limit]:
+        """Return all applications' limits, with the concurrency of internal destinations and job types as defaults."""
         limits = dict(self._resolve_names(tx))
+        others = deployments.list_others(tx, now, self._application)
+        # Only the newest count, or two applications that raise a limit together would keep each other's old value.
+        newest = {entry.application: entry.names["limit"] for entry in others if "limit" in entry.names}
+        for stored in newest.values():
+            for scope, limit in Limits(self._ledger, _load_limits(stored))._resolve_names(tx).items():
+                limits[scope] = limit.stricter(limits[scope]) if scope in limits else limit
         for scope, concurrency in service_limits.read_concurrency(tx).items():
             limit = limits.get(scope, Limit())
             if limit.concurrency is None:
@@ -289,6 +299,23 @@ class Limits:
             or scope.name not in ids_by_name
             or scope_names.is_job_destination(tx, scope.name)
         }
+
+
+def dump_limits(limits: Limits) -> dict[str, Any]:
+    """Return the configured limits as JSON values, for the application's deployment."""
+    return {
+        f"{scope.kind.name} {scope.name}": {**asdict(limit), "rate": limit.rate and str(limit.rate)}
+        for scope, limit in limits._configured.items()
+    }
+
+
+def _load_limits(stored: Mapping[str, Any]) -> dict[Gate, Limit]:
+    limits = {}
+    for scope, values in stored.items():
+        kind, _, name = scope.partition(" ")
+        parsed = {"rate": values["rate"] and Rate.parse(values["rate"]), "when_full": WhenFull(values["when_full"])}
+        limits[Gate(GateKind[kind], name)] = Limit(**values | parsed)
+    return limits
 
 
 def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:

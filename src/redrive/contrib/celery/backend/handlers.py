@@ -17,17 +17,23 @@ from redrive.contrib.celery.backend.chords import JOIN_HANDLER, run_join
 from redrive.contrib.celery.backend.execution import HIDDEN, finish, run_failure_callback, run_revoked, run_task
 from redrive.contrib.celery.backend.processes import CeleryPrefork, send_signals_from_hooks
 from redrive.contrib.celery.backend.queues import declare_queues, declare_rates
+from redrive.contrib.celery.backend.sending import _signature_names
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.policy import JOBS
+from redrive.domain.signals import Snooze
 from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKFLOW_POLICY
+from redrive.ledger.tables.deployments import list_others
 from redrive.log_redaction import redact_record
 from redrive.process.running_job import IS_SENSITIVE
+from redrive.runtime.deployment import CELERY_PREFIXES
+from redrive.worker.context import Context
 from redrive.worker.error_details import package_of
 from redrive.worker.jobs import JobHandler
 
 _CELERY_LOGGERS: Final = ("app.trace", "backends.base", "utils.dispatch.signal", "worker.request")
+_MAX_HANDOVER_S: Final = 60
 _SENSITIVE_LOG_FIELDS: Final = frozenset({"args", "kwargs", "exc", "traceback", "return_value"})
 
 
@@ -66,11 +72,27 @@ def register_handler(
     """Register a handler that runs Celery's code. Of the ``task_defaults``, only those about stored data apply."""
     fixed = dict.fromkeys(("timeout", "outcomes", "pool", "expires", "retry_on", "on_failure"))
     fixed |= {"policy": JOBS, "idempotent": False, "priority": 2, "isolate": not bridge.threads}
+    if name.startswith(CELERY_PREFIXES):
+        function = partial(_run_for_own_task, bridge, function)
     bridge.app.handler(name, decoders={CURRENT_VERSION: kombu_json.loads}, **{**fixed, **options})(function)
     job = bridge.app._handlers[name]
     job.finish = partial(finish, task, job)
     job.prefork, job.outlasts_drain = bridge.prefork, True  # Celery's warm shutdown waits for every task
     return job
+
+
+def _run_for_own_task(bridge: CeleryBridge, function: Callable[..., None], context: Context, payload: Any) -> None:
+    """Run a handler that every Celery application has, unless the job is about another application's tasks."""
+    app, message = bridge.app, payload or {}
+    task = message.get("headers", {}).get("task", "celery.chord")
+    # The message of a chord, or of a task such as celery.map, has the signatures of the tasks that it stands for.
+    tasks = _signature_names([message.get("body"), message.get("kwargs")]) if task.startswith("celery.") else [task]
+    names = {handler_name(name) for name in tasks if not name.startswith("celery.")}
+    if names and all(name not in app._handlers or app.worker_settings._excludes(name) for name in names):
+        others = app.ledger.read_sync(lambda tx: list_others(tx, app.ledger.estimate(), app.name))
+        if any(not names.isdisjoint(entry.names.get("handler", ())) for entry in others):
+            raise Snooze(min(context.fence, _MAX_HANDOVER_S))
+    function(context, payload)
 
 
 def _register_task(bridge: CeleryBridge, task: Any) -> None:
