@@ -69,7 +69,7 @@ def test_breaker_opens_when_a_worker_reports_enough_failures_and_records_why(que
 def test_open_breaker_reason_mentions_the_credential_after_authentication_failures(queue: QueueHarness) -> None:
     report(queue, tally(0, 9))
     queue.desk.pass_time(HEARD_US)
-    report(queue, tally(0, 9)._replace(refused=9))
+    report(queue, replace(tally(0, 9), refused=9))
     ((kind, reason, _),) = history(queue)
     assert kind == "opened"
     assert re.match(r"18 of 18 .* 30 s: .*credential.*: none", reason)
@@ -148,7 +148,7 @@ def test_timeouts_longer_than_the_breaker_window_still_add_up_to_open_it(queue: 
     """Four slots: fewer end at once than a breaker asks for."""
     for _ in range(3):
         assert history(queue) == []
-        report(queue, tally(0, 4)._replace(longest_us=40 * SECOND))
+        report(queue, replace(tally(0, 4), longest_us=40 * SECOND))
         queue.desk.pass_time(40 * SECOND)
     ((kind, reason, _),) = history(queue)
     assert (kind, reason) == ("opened", "12 of 12 attempts failed within 80 s")
@@ -433,7 +433,7 @@ def test_429_without_retry_after_blocks_for_a_second(queue: QueueHarness) -> Non
 
 
 def throttled(count: int, ok: int = 0) -> DestinationTally:
-    return tally(ok)._replace(throttled=count)
+    return replace(tally(ok), throttled=count)
 
 
 def current_rate(queue: QueueHarness) -> tuple[Any, ...] | None:
