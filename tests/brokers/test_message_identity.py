@@ -104,6 +104,7 @@ def test_replayed_dead_letter_is_a_duplicate_of_the_message_that_another_ledger_
     assert (consume(app), app.operations.status().duplicates.count) == ([1], 1)
 
 
+@pytest.mark.critical
 def test_delivery_from_before_the_upgrade_is_a_duplicate_of_its_copy_in_the_queue(
     request: pytest.FixtureRequest, app: Redrive
 ) -> None:
