@@ -243,7 +243,7 @@ def operation[**P, R](
             }
             if "reason" in given:
                 check_reason(arguments["reason"])
-            if "actor" in given and changes:
+            if "actor" in given and changes and not composed:  # in the client, the token names the actor
                 check_label(arguments["actor"], "actor")
             is_keyed = kwargs.get("idempotency_key") is not None  # the caller's retry finds a keyed creation again
             if changes and not is_keyed and not composed:  # a composed operation's steps make this check
