@@ -90,7 +90,8 @@ def _refuse_partial_catalog(own: Deployment, current: Sequence[Deployment], *, i
             f"the event catalog of application {min(owners)} would stop the events of {name}, which has no catalog",
             param="endpoint_template",
             hint=f"set endpoint_template.event_types in {name}, to [] if it sends nothing to customers' endpoints, "
-            f"and run redrive init there{_FORGET.format(owner=min(owners) if is_in_effect else name)}",
+            "and then run `redrive init` in that application"
+            f"{_FORGET.format(owner=min(owners) if is_in_effect else name)}",
         )
 
 
