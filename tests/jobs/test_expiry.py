@@ -335,6 +335,20 @@ def test_batch_callback_has_only_the_expiry_of_its_own_spec(shop):
     assert shop.calls == ["success"]
 
 
+def test_batch_callback_ignores_an_expiry_that_its_handler_gained_later(shop):
+    with Redrive(shop.harness.url, environment="test", clock=shop.clock) as earlier_release:
+        earlier_release.handler("ping")(shop.handle)
+        earlier_release.handler("plain")(shop.handle)
+        earlier_release.batch([JobSpec("plain", "member")], on_success=JobSpec("ping", "success"))
+    shop.app.pause(handler="ping", as_is=True, reason="delay the callback")
+    shop.work()
+    shop.wait(60)
+    shop.reap()
+    shop.app.resume(handler="ping", reason="run the callback")
+    shop.work()
+    assert shop.calls == ["member", "success"]
+
+
 def test_pause_warns_of_the_handlers_whose_jobs_still_expire(shop):
     shop.work()
     job = shop.app.enqueue("ping", tenant="acme")

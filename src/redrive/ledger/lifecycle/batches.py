@@ -16,12 +16,14 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, HoldReason, NewDelivery
+from redrive.domain.job_options import NO_OPTIONS, Expiry
 from redrive.domain.typed_keys import candidate_keys
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel, followers_first
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.batches import ON_COMPLETE, ON_SUCCESS, PREFIX, count_members, summarize
+from redrive.ledger.tables.handlers import find_registration
 from redrive.ledger.tables.stored_request import load_request
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -104,9 +106,18 @@ def _enqueue_callbacks(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: s
     for name in names:
         for (text,) in tx.rows(sql("batch_callback_request"), (batch, name)):
             request = callback_request(load_request(text))  # 0.6.0 stored the merge options
+            request = replace(request, items=[_without_default_expiry(tx, request.items[0])])
             job = request.items[0]._replace(delivery_id=b"")
             result = results[job] = results.get(job) or _enqueue_callback(ledger, tx, now, request, batch_id, name)
             tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
+
+
+def _without_default_expiry(tx: Tx, job: NewDelivery) -> NewDelivery:
+    """Exempt a callback from an ``expires`` that its handler gained while the batch was open."""
+    options = job.options or NO_OPTIONS
+    if options.expires is None and find_registration(tx, job.handler).expires_us:
+        return job.with_options(options._replace(expires=Expiry()))
+    return job
 
 
 def _with_current_id(job: NewDelivery) -> NewDelivery:
