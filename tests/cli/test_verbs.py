@@ -178,7 +178,7 @@ def test_cancel_points_from_an_event_id_to_the_filter_that_takes_it(app: Redrive
     publication = app.publish("order.paid", {}, tenant="acme", delay="1h")
     option = re.search(r"--event-id \S+", refusal(f"cancel {publication.event_id} --yes")["hint"])
     assert option
-    act(f"cancel {option[0]} --yes")
+    act(f"cancel {option[0]} --tenant acme --yes")
     assert app.operations.show(publication.deliveries[0]).disposition == "cancelled"
 
 

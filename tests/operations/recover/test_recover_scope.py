@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.cli_rig import ok
+from tests.support.cli_rig import ok, run
 from tests.support.console_rig import BUSY, INVALID, OK, SECOND, ConsoleRig, console_rig
 from tests.support.endpoints_rig import saas_rig
 from tests.support.reads_support import LEDGERS, ledger_location
@@ -15,6 +15,8 @@ from tests.support.recovery_rig import SLOW, fail_webhooks
 
 from redrive import InvalidInput
 from redrive.domain.actor import Actor, Role
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.replays.preview import Selection
 
 CRM = {"tenant": "acme", "destination": "crm"}
 WEBHOOKS = {"handler": "webhook"}
@@ -76,7 +78,14 @@ def test_command_and_console_show_the_command_of_a_wider_pause(rig: ConsoleRig) 
 
 @pytest.mark.parametrize(
     ("action", "outcome"),
-    [("cancel", BUSY), ("cancel_dead", INVALID), ("recover", BUSY), ("recover", INVALID), ("resend", OK)],
+    [
+        ("cancel", BUSY),
+        ("cancel_dead", INVALID),
+        ("recover", BUSY),
+        ("recover", INVALID),
+        ("resend", OK),
+        ("retry", BUSY),
+    ],
 )
 def test_event_id_of_several_tenants_is_refused_without_a_tenant_or_preview(
     rig: ConsoleRig, action: str, outcome: Any
@@ -92,13 +101,16 @@ def test_event_id_of_several_tenants_is_refused_without_a_tenant_or_preview(
         "cancel_dead": (partial(app.cancel, dead=True), partial(app.preview_cancellation, dead=True)),
         "recover": (app.recover, app.preview_recovery),
         "resend": (app.resend, app.preview_resend),
+        "retry": (app.retry, app.preview_retry),
     }[action]
     seen = preview(event_id="shared")
     with pytest.raises(InvalidInput, match="acme, zoe") as refusal:
         act(event_id="shared", reason="order withdrawn")
     assert refusal.value.param == "tenant"
     assert preview(event_id="shared") == seen
-    act(event_id="own", reason="order withdrawn")
+    with pytest.raises(InvalidInput, match="zoe"):
+        act(event_id="own", reason="order withdrawn")
+    act(event_id="own", tenant="zoe", reason="order withdrawn")
     act(event_id="shared", seen=seen, reason="order withdrawn")
 
 
@@ -106,9 +118,31 @@ def test_event_id_of_several_tenants_is_refused_without_a_tenant_or_preview(
 def test_job_key_of_several_tenants_is_cancelled_only_with_a_tenant(rig: ConsoleRig, name: str) -> None:
     for tenant in ("acme", "zoe"):
         rig.app.enqueue("ship", {}, tenant=tenant, policy=SLOW, allow_unknown=True, **{"key": tenant, name: "order-1"})
-    with pytest.raises(InvalidInput, match="ambiguous"):
+    with pytest.raises(InvalidInput, match="needs a tenant"):
         rig.app.cancel(**{name: "order-1"}, reason="withdrawn")
     assert rig.app.cancel(**{name: "order-1"}, tenant="zoe", reason="withdrawn").cancelled == 1
+    with pytest.raises(InvalidInput, match="needs a tenant"):  # only the other tenant's job is left
+        rig.app.cancel(**{name: "order-1"}, reason="withdrawn")
+    acme = Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))
+    assert rig.app.cancel(**{name: "order-1"}, actor=acme, reason="withdrawn").cancelled == 1
+
+
+def test_job_that_was_enqueued_without_a_tenant_is_cancelled_without_one(rig: ConsoleRig) -> None:
+    rig.app.enqueue("ship", {}, key="order-1", policy=SLOW, allow_unknown=True)
+    assert rig.app.cancel(key="order-1", reason="withdrawn").cancelled == 1
+
+
+@pytest.mark.parametrize("rig", ["sqlite"], indirect=True)  # on PostgreSQL, the CLI does not see the rig's clock
+def test_unconfirmed_command_and_replay_need_the_tenant_of_a_key(rig: ConsoleRig) -> None:
+    rig.app.publish("lease.paid", {}, event_id="order-1", tenant="acme")
+    rig.work(INVALID)
+    rig.desk.pass_time(2 * SECOND)
+    with pytest.raises(InvalidInput, match="needs a tenant"):
+        rig.app.plans.create(Selection(DeadLetterFilter(event_key="order-1")), reason="fixed", start=True)
+    env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
+    command = ("cancel", "--dead", "--event-id", "order-1", "--reason", "withdrawn", "--yes")
+    assert "needs a tenant" in run(*command, env=env).err
+    ok(*command, "--tenant", "acme", env=env)
 
 
 @pytest.mark.parametrize(("action", "outcome"), [("recover", INVALID), ("resend", OK)])

@@ -496,7 +496,7 @@ def test_resend_by_event_id_sends_the_last_correction(saas: Any) -> None:
         delivery = saas.app.correct(delivery, {"try": number}, reason="typo").id
     saas.hooks.answers.clear()
     saas.work()
-    assert saas.app.resend(event_id="order-1", reason="restored").selected == 1
+    assert saas.app.resend(event_id="order-1", tenant="acme", reason="restored").selected == 1
     for _ in range(2):
         saas.work(after=5)
     assert [body for _, _, body in saas.hooks.seen] == [b'{"try":%d}' % number for number in (0, 1, 2, 2)]

@@ -24,6 +24,7 @@ from redrive.domain.text import plural
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.cancel.entry import CancelOptions
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport
+lazy from redrive.operations.filtering import require_tenant_of_key
 
 Subjects = Annotated[
     list[str] | None,
@@ -57,6 +58,8 @@ def cancel(
     single_id = deliveries[0] if deliveries and len(deliveries) == 1 and not is_id_file(deliveries[0]) else None
     selection, keywords = single_id or ids or OMITTED, selection_options(session, options)
     preview = backend.preview_cancellation(selection, **keywords)
+    if yes:  # nobody reviews the preview's tenants
+        require_tenant_of_key(keywords, session.actor, lambda: preview.summary.tenants)
     if preview.summary.dead_letters == preview.count == 1 and preview.summary.sample == (single_id,):
         keywords["dead"] = True  # a single dead letter is reported as a discard
         preview = backend.preview_cancellation(selection, **keywords)

@@ -10,7 +10,7 @@ from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.cancel.cancellation import select_cancellation
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport, SeenCancellation
-lazy from redrive.operations.filtering import refuse_shared_key
+lazy from redrive.operations.filtering import require_tenant_of_key
 
 
 class CancelOptions(UnfinishedOptions, total=False):
@@ -63,14 +63,14 @@ class CancelMixin(OperationHost):
 
         Raises:
             InvalidInput: There are both IDs and filters, or neither, or a filter is None. Without ``seen``, also
-                raised if ``key``, ``event_id``, ``lock`` or ``sequence`` matches several tenants.
+                raised if ``key``, ``event_id``, ``lock`` or ``sequence`` matches the work of an unnamed tenant.
             NotFound: An ID, or a name in the filters, is unknown. Nothing is changed.
             Conflict: The single delivery has finished, the selection has changed since ``seen``, or closing the dead
                 letters needs approval. With ``resolved``, also raised afterwards if a listed delivery is pending.
         """
         cancellation = select_cancellation(self._apis, deliveries, options, actor, seen)
         if seen is None:
-            refuse_shared_key(options, lambda: cancellation.preview().summary.tenants)
+            require_tenant_of_key(options, actor, lambda: cancellation.preview().summary.tenants)
         return cancellation.apply(reason)
 
     @operation(

@@ -34,7 +34,7 @@ from redrive.operations.bulk.report import BulkReport
 from redrive.operations.bulk.run import selection_time
 from redrive.operations.context import ManagementApis, sole_id
 from redrive.operations.dead_letters.selected import dead_between
-from redrive.operations.filtering import Target, read_target, refuse_shared_key, to_filter_fields
+from redrive.operations.filtering import Target, read_target, require_tenant_of_key, to_filter_fields
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
 from redrive.operations.replays.access import check_person
@@ -100,7 +100,7 @@ class Recovery:
                 hint="nothing was changed; review a new preview and confirm it",
             )
         if seen is None:
-            refuse_shared_key(self._filters, lambda: {*preview.replay.tenants, *self._waiting_tenants(preview)})
+            require_tenant_of_key(self._filters, self._actor, partial(self._selected_tenants, preview))
         self._check_replay(preview.replay)
         result = self._apply(preview, reason)
         self._record(preview.digest, result, reason)
@@ -143,8 +143,8 @@ class Recovery:
     def _has_waiting(self, selected_at: int) -> bool:
         return any(batches(self._ledger, _retry_selection(self._selection), self._actor, selected_at))
 
-    def _waiting_tenants(self, preview: RecoveryPreview) -> set[str]:
-        tenants = set[str]()
+    def _selected_tenants(self, preview: RecoveryPreview) -> set[str]:
+        tenants = set(preview.replay.tenants)
         for seqs in batches(self._ledger, _retry_selection(self._selection), self._actor, preview.selected_at):
             tenants.update(row.tenant for row in self._ledger.read_sync(partial(load, seqs=seqs, actor=self._actor)))
         return tenants

@@ -20,6 +20,7 @@ from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
+from redrive.operations.filtering import require_tenant_of_key, to_filter_options
 from redrive.operations.replays import rules
 from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.kinds.base import invalid_cursor
@@ -153,6 +154,9 @@ class Plans:
             Conflict: Some deliveries are now in another replay, or required evidence of a fix is missing.
         """
         require_type(selection, Selection, "selection")
+        if start and seen is None:
+            filters = to_filter_options(selection.filter)
+            require_tenant_of_key(filters, actor, lambda: self._planner.preview(selection, actor).tenants)
         return self._planner.create(
             selection, reason=reason, actor=actor, pacing=pacing or Pacing(), seen=seen, start=start, attended=attended
         )

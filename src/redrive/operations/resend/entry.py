@@ -11,7 +11,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.tables.replay_plans import ReplayView
-lazy from redrive.operations.filtering import refuse_shared_key
+lazy from redrive.operations.filtering import require_tenant_of_key
 lazy from redrive.operations.replays.pacing import Pacing
 lazy from redrive.operations.replays.planner import ReplayPlanner
 lazy from redrive.operations.replays.preview import PlanPreview, SeenPlan
@@ -94,7 +94,7 @@ class ResendMixin(OperationHost):
         )
         planner = ReplayPlanner(self._apis.ledger, self._apis.recovery)
         if seen is None:
-            refuse_shared_key(options, lambda: planner.preview(events, actor).tenants)
+            require_tenant_of_key(options, actor, lambda: planner.preview(events, actor).tenants)
         return planner.create(
             events, reason=reason, actor=actor, pacing=pacing, seen=seen, start=start, attended=attended
         )

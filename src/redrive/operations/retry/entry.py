@@ -10,6 +10,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.bulk.report import BulkReport, SeenRetry
+lazy from redrive.operations.filtering import require_tenant_of_key
 lazy from redrive.operations.retry.early_retry import retry_selection
 
 
@@ -55,6 +56,10 @@ class RetryMixin(OperationHost):
             Forbidden: The rate exceeds the replay rate limit of the actor's role.
             NotFound: An ID, or a name in the filters, is unknown. Nothing is changed.
         """
+        if seen is None:
+            require_tenant_of_key(
+                options, actor, lambda: retry_selection(self._apis, deliveries, options, actor).tenants
+            )
         selected_at = None if seen is None else seen.selected_at
         return retry_selection(self._apis, deliveries, options, actor, reason, selected_at)
 
