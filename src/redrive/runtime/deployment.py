@@ -1,10 +1,12 @@
 """Tells the ledger what an application declares, and forgets the declarations of one that is gone."""
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import CLEANUP, SWEEPS, WEBHOOK
 from redrive.domain.ports import LIVE_US
+from redrive.domain.signals import Snooze
 from redrive.domain.values import DEFAULT_APPLICATION, check_reason, check_slug
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
@@ -22,6 +24,7 @@ lazy from redrive.webhooks.endpoint_template import parse_stored_template
 
 CELERY_PREFIXES: Final = ("celery.", "redrive.celery.")
 """Prefixes of the handlers that every Celery application has. Their jobs belong to the task that they name."""
+_MAX_HANDOVER_S: Final = 60
 
 
 def describe_deployment(app: AppInternals, *, is_worker: bool = True) -> Deployment:
@@ -100,6 +103,15 @@ def declare_application(app: AppInternals, ledger: Ledger) -> None:
         _record(tx, now, own)
 
     ledger.transact_sync(write, "operator")
+
+
+def leave_to_owner(ledger: Ledger, application: str, fence: int, is_owner: Callable[[Deployment], bool]) -> None:
+    """Snooze a job of a handler that every application has, if another one than ``application`` owns it. Blocks.
+
+    The delay grows with the job's claims (``fence``), because the owner may have no running worker.
+    """
+    if any(map(is_owner, ledger.read_sync(lambda tx: deployments.list_others(tx, ledger.estimate(), application)))):
+        raise Snooze(min(fence, _MAX_HANDOVER_S))
 
 
 def forget_application(ledger: Ledger, name: str, *, actor: str, reason: str) -> list[str]:

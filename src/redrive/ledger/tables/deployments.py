@@ -51,6 +51,10 @@ class Deployment(NamedTuple):
         """Return whether one of its workers is running or expected."""
         return self.is_running or now < self.expires_at
 
+    def owns_any(self, handlers: Iterable[str]) -> bool:
+        """Return whether one of some handlers belongs to this application. None belongs to the default one."""
+        return any(name in self.names.get("handler", ()) for name in handlers)
+
     def includes(self, other: Deployment) -> bool:
         """Return whether ``other`` is a version of this application, by its name or else by its handlers."""
         if other.application != self.application:

@@ -3,6 +3,7 @@
 # ruff: noqa: PT027 - these tests run without pytest
 
 import sys
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -16,7 +17,8 @@ from vendored import outages, purge, reindex
 
 from redrive import UNIQUE, Failure, Policy
 from redrive.contrib.django import app
-from redrive.contrib.django.backend import RedriveBackend, registration
+from redrive.contrib.django.backend import RedriveBackend, execution, registration
+from redrive.contrib.django.backend.calls import DECLARED
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.limits import Gate, GateKind, Rate
@@ -25,6 +27,7 @@ from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.pause.report import index_pauses
+from redrive.runtime.deployment import forget_application
 from redrive.worker import pool_routes
 
 QUEUE = Gate(GateKind.HANDLER, "django.default")
@@ -170,6 +173,68 @@ class QueueNames(SandboxCase):
             echo.using(priority=priority).enqueue(priority)
         self.run_due(slots=1)
         assert calls == [50, 1, 0, -1]
+
+
+class SharedLedger(SandboxCase):
+    """The applications billing and shop have the same queues, and this process plays each in turn."""
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(patch.object(registration, "route_of", return_value=(QUEUE.name, None)))
+        self.enterContext(patch.object(execution, "_MAX_LOOKUPS", 1))
+
+    @contextmanager
+    def project(self, name, *, without=()):
+        """Act as the application ``name``, in which some tasks do not exist."""
+        with ExitStack() as stack:
+            stack.enter_context(patch.object(app, "name", name))
+            stack.enter_context(patch.dict(DECLARED))
+            stack.enter_context(patch.dict(app._handlers))
+            for task in without:
+                del DECLARED[task.module_path], app._handlers[task.module_path]
+                stack.enter_context(patch(task.module_path, None))
+            yield
+
+    def run_shop(self, excluded=()):
+        """Run a worker of shop, which owns no task's handler, for longer than an unknown task is postponed."""
+        handlers = {name: app._handlers[name] for name in (QUEUE.name, *excluded)}
+        with patch.object(app, "_handlers", handlers), self.project("shop"):
+            for _ in range(3):
+                self.run_due(exclude_handlers=excluded)
+                self.box.clock.advance("61s")
+
+    def test_job_is_left_to_the_application_that_enqueued_it_even_if_both_have_the_task(self):
+        with self.project("billing"):
+            self.run_due()
+            echo.enqueue("billing")
+        with self.project("shop"):
+            echo.enqueue("shop")
+        self.run_shop()
+        assert calls == ["shop"]
+        with self.project("billing"):
+            self.run_due()
+        assert calls == ["shop", "billing"]
+
+    def test_job_from_before_the_upgrade_is_left_to_the_application_of_its_task(self):
+        with self.project("billing"):
+            self.run_due()
+        for without, excluded in [([echo], ()), ([], (echo.module_path,))]:
+            calls.clear()
+            app.enqueue(QUEUE.name, {"task": echo.module_path, "args": ["old"]}, key=UNIQUE)
+            with self.project("shop", without=without):
+                self.run_shop(excluded)
+            assert (calls, list(self.box.dead_letters())) == ([], [])
+            with self.project("billing"):
+                self.run_due()
+            assert calls == ["old"]
+
+    def test_job_of_a_renamed_application_runs_under_its_new_name(self):
+        with self.project("billing"):
+            self.run_due()
+            echo.enqueue("renamed")
+        forget_application(app.ledger, "billing", actor="test", reason="renamed")
+        self.run_shop()
+        assert calls == ["renamed"]
 
 
 class Options(SandboxCase):

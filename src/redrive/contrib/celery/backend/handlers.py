@@ -22,18 +22,15 @@ from redrive.contrib.celery.backend.time_limits import refuse_in_threads
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import CELERY_FAILURE_CALLBACK
 from redrive.domain.policy import JOBS
-from redrive.domain.signals import Snooze
 from redrive.ledger.lifecycle.celery_cancellations import REVOKED_HANDLER, WORKFLOW_POLICY
-from redrive.ledger.tables.deployments import list_others
 from redrive.log_redaction import redact_record
 from redrive.process.running_job import IS_SENSITIVE
-from redrive.runtime.deployment import CELERY_PREFIXES
+from redrive.runtime.deployment import CELERY_PREFIXES, leave_to_owner
 from redrive.worker.context import Context
 from redrive.worker.error_details import package_of
 from redrive.worker.jobs import JobHandler
 
 _CELERY_LOGGERS: Final = ("app.trace", "backends.base", "utils.dispatch.signal", "worker.request")
-_MAX_HANDOVER_S: Final = 60
 _SENSITIVE_LOG_FIELDS: Final = frozenset({"args", "kwargs", "exc", "traceback", "return_value"})
 
 
@@ -89,9 +86,7 @@ def _run_for_own_task(bridge: CeleryBridge, function: Callable[..., None], conte
     tasks = _signature_names([message.get("body"), message.get("kwargs")]) if task.startswith("celery.") else [task]
     names = {handler_name(name) for name in tasks if not name.startswith("celery.")}
     if names and all(name not in app._handlers or app.worker_settings._excludes(name) for name in names):
-        others = app.ledger.read_sync(lambda tx: list_others(tx, app.ledger.estimate(), app.name))
-        if any(not names.isdisjoint(entry.names.get("handler", ())) for entry in others):
-            raise Snooze(min(context.fence, _MAX_HANDOVER_S))
+        leave_to_owner(app.ledger, app.name, context.fence, lambda other: other.owns_any(names))
     function(context, payload)
 
 

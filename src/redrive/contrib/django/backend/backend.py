@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
+from dataclasses import replace
 from typing import Any, Final
 
 from django.apps import apps
@@ -18,7 +19,7 @@ from redrive.contrib.django.backend.calls import DECLARED, StoredCall
 from redrive.contrib.django.backend.execution import QueueHandler
 from redrive.contrib.django.backend.results import TaskHistory, new_key, read_call, read_history, task_result
 from redrive.contrib.django.discovery import import_task_modules
-from redrive.domain.values import MAX_NAME
+from redrive.domain.values import DEFAULT_APPLICATION, MAX_NAME
 from redrive.errors import InvalidInput, NotFound, UnknownHandler
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
@@ -78,9 +79,11 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         if run_at is not None and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
         key, (handler, pool) = new_key(task), registration.route_of(self._settings, task)
+        if pool is None and app.name != DEFAULT_APPLICATION:
+            call = replace(call, application=app.name)
         job = app.enqueue(
             handler,
-            dict(vars(call)),
+            call.as_payload(),
             key=key,
             scope=call.task[-MAX_NAME:],
             priority=registration.priority_level(task.priority),

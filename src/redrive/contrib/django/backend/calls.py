@@ -20,6 +20,11 @@ DECLARED: Final[dict[str, Task]] = {}
 """The tasks that this process has declared for a redrive backend, by module path."""
 
 
+def with_alias(name: str, alias: str) -> str:
+    """Return the handler name for a task's path or a queue, in the backend with this alias."""
+    return name if alias == "default" else f"{name}:{alias}"
+
+
 def plain(value: object, limit: SizeLimit) -> Any:
     """Convert a value to JSON types by Django's rules. Dictionary keys become strings, as in a ``JSONField``."""
     if value is None:
@@ -38,6 +43,8 @@ class StoredCall:
     queue_name: str | None = None
     priority: int = 0
     run_after: str | None = None
+    application: str | None = None
+    """The named application that enqueued a job of a queue's handler, which other applications have too."""
 
     @classmethod
     def of(cls, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any], limit: SizeLimit) -> Self:
@@ -45,6 +52,10 @@ class StoredCall:
         run_after = None if task.run_after is None else task.run_after.isoformat()
         stored_args, stored_kwargs = plain((args, kwargs), limit)
         return cls(task.module_path, stored_args, stored_kwargs, task.queue_name, task.priority, run_after)
+
+    def as_payload(self) -> dict[str, Any]:
+        """Return the payload that :meth:`parse` reads."""
+        return {name: value for name, value in vars(self).items() if value is not None or name != "application"}
 
     @classmethod
     def parse(cls, payload: object) -> Self:
@@ -86,13 +97,17 @@ class StoredCall:
         parameters = list(signature.parameters.values())[task.takes_context :]
         return {p.name: bound.arguments[p.name] for p in parameters if p.kind is not p.VAR_KEYWORD} | self.kwargs
 
-    def resolve(self, backend: str) -> Task:
-        """Return the task with this call's options, or raise :class:`UnknownHandler`. Never imports anything."""
+    def find_task(self) -> Task | None:
+        """Return the task as it was declared, or None if it is not loaded. Never imports anything."""
         task = DECLARED.get(self.task)
         if task is None:  # it may be declared for another backend, and enqueued with using(backend=...)
             module, _, name = self.task.rpartition(".")
             task = inspect.getattr_static(sys.modules.get(module), name, None)
-        if task is None or not issubclass(type(task), Task):
+        return task if issubclass(type(task), Task) else None
+
+    def resolve(self, backend: str) -> Task:
+        """Return the task with this call's options, or raise :class:`UnknownHandler`."""
+        if (task := self.find_task()) is None:
             raise UnknownHandler(
                 f"no task {self.task[:200]!r} is loaded; deploy it, or add its module to REDRIVE['TASK_MODULES']"
             )

@@ -7,6 +7,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
@@ -14,7 +15,7 @@ from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signal
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import StoredCall, plain
+from redrive.contrib.django.backend.calls import StoredCall, plain, with_alias
 from redrive.contrib.django.backend.results import (
     read_running_history,
     result_from_lease,
@@ -24,12 +25,14 @@ from redrive.contrib.django.backend.results import (
 )
 from redrive.domain.outcome import Category
 from redrive.domain.payload_size import LARGEST_PAYLOAD
+from redrive.domain.pools import is_django_queue
 from redrive.domain.signals import NoOp, NoOpInCalledTask, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, PayloadTooLarge, UnknownHandler
 from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import invalid_result_error
 from redrive.worker.scopes.django import session_wait_s
+lazy from redrive.runtime.deployment import leave_to_owner
 lazy from redrive.runtime.internals import AppInternals
 
 _MAX_LOOKUPS: Final = 20
@@ -109,6 +112,8 @@ class QueueHandler:
         """
         try:
             call = self._parse(payload)
+            if is_django_queue(context.handler):
+                _leave_to_other_application(context, call, self.alias)
             task = call.resolve(self.alias)
             if (result := result_from_lease(task, call, context._lease, context._guard.worker_name)) is not None:
                 return result
@@ -159,6 +164,20 @@ class TaskHandler(QueueHandler):
 
     def _parse(self, payload: object) -> StoredCall:
         return StoredCall.parse_for(self.task, payload)
+
+
+def _leave_to_other_application(context: Context, call: StoredCall, alias: str) -> None:
+    """Snooze a queue's job if it is another application's. Once that application is forgotten, any may run it."""
+    if call.application == app.name:
+        return
+    leave_to = partial(leave_to_owner, app.ledger, app.name, context.fence)
+    if call.application is not None:
+        leave_to(lambda other: other.application == call.application)
+    # Earlier releases, unnamed applications and other producers record no owner.
+    if call.find_task() is None:
+        leave_to(lambda other: context.handler in other.handlers)
+    elif app.worker_settings._excludes(task_handler := with_alias(call.task, alias)):
+        leave_to(lambda other: other.owns_any([task_handler]))
 
 
 def _call(result: TaskResult) -> Any:

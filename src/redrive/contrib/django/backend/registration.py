@@ -18,7 +18,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.tasks import Task
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import StoredCall, plain
+from redrive.contrib.django.backend.calls import StoredCall, plain, with_alias
 from redrive.contrib.django.backend.execution import QueueHandler, TaskHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.conf import check_keys
@@ -94,7 +94,7 @@ class BackendSettings:
 
     def with_alias(self, name: str) -> str:
         """Return this backend's handler name for a task's path or a queue."""
-        return name if self.alias == "default" else f"{name}:{self.alias}"
+        return with_alias(name, self.alias)
 
     def options_for(self, path: str) -> dict[str, Any]:
         """Return a task's handler options. Its own path overrides a pattern, and a longer pattern a shorter one."""
