@@ -575,9 +575,9 @@ class Sweeps:
     ) -> TenantMoveReport:
         """Record in the archives that a tenant was renamed or merged. Call it once your own change has committed.
 
-        The archived records then belong to ``new``, and the holds and pauses under both keys apply to them. Live rows
-        and the ledger's jobs do not change. A merger cannot be reversed. Safe to repeat until another tenant reuses
-        ``old``.
+        The archived records then belong to ``new``, and the holds and pauses under both keys apply to them. Unfinished
+        ``after_delete`` jobs are withheld. Live rows and other jobs do not change. A merger cannot be reversed. Safe
+        to repeat until another tenant reuses ``old``.
 
         Args:
             old: The key that the tenant had in the swept tables.
@@ -596,7 +596,7 @@ class Sweeps:
         details = {"tenants": [old, new], "records": records}
         # The ledger may be another database. Write to it first, so that no move lacks an audit entry.
         self._audit("sweep.tenant_moved", "archives", reason, actor, json.dumps(details))
-        return move.run()
+        return move.run(self._ledger())
 
     @operation(Role.ADMIN, "export sweep archives", changes=False, selectors=("tenant",))
     @translate_errors()

@@ -204,6 +204,7 @@ KEYED: dict[str, list[Any]] = {
     "receiver_duplicate_add": [json.dumps({"5": 1, "6": 1})],
     "repeats": [5],
     "repeats_of": [5],
+    "reuse_job_source": [5],
     "show": [5],
     "standing": [5],
     "state_close": [5, 1, 0, 1, NOW, None, 0, 0, 0, "ok", 0],

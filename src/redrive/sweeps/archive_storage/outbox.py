@@ -7,7 +7,7 @@ them. Each job's idempotency key is stored with it, which makes repeating a rela
 import json
 import re
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -21,6 +21,8 @@ from redrive.sweeps.policies.policy import AfterDelete
 _CHECKED: Final = " after a reuse check"
 """Follows the handler in some entries that 0.9.0 to 1.0.0rc1 wrote."""
 _JOB_KEY: Final = re.compile(r"([^:]+):[^/]+/[0-9a-f]{32}/[0-9]+")
+REPLACEMENT: Final = "/withheld"
+"""Follows a job's idempotency key in the key of its held replacement."""
 WRITTEN_AT: Final = sa.cast(OUTBOX.c.payloads["written_at"].as_string(), sa.BigInteger)
 """When an entry was written. NULL if a release before 0.9.0 wrote it."""
 
@@ -54,7 +56,7 @@ class OutboxEntry(NamedTuple):
     is_planned: bool = True
     """False if a release before 0.9.0 wrote the entry, so that its lookups are unknown."""
     has_former_tenant: bool = False
-    """Whether the payloads have a key that their tenant has given up, so that their files may have moved."""
+    """Whether the jobs have a key that their tenant has given up, so that their files may have moved."""
 
     @property
     def fields(self) -> frozenset[str]:
@@ -106,6 +108,21 @@ def read(db: Connection, header: sa.Row[Any]) -> OutboxEntry:
     entry = OutboxEntry(header.id, header.policy, header.sweep, header.tenant, handler, jobs.payloads, lookups)
     has_former_tenant = header.payloads.get("has_former_tenant", False)
     return entry._replace(is_planned="lookups" in header.payloads, has_former_tenant=has_former_tenant)
+
+
+def mark_former_tenant(db: Connection, tenants: Collection[str], is_moved: Callable[[str], bool]) -> None:
+    """Make the relay withhold the jobs of some tenants, in the policies for which ``is_moved`` returns true."""
+    query = sa.select(OUTBOX).where(OUTBOX.c.tenant.in_(tenants)).order_by(OUTBOX.c.id).with_for_update()
+    for header in db.execute(query).all():
+        if is_moved(header.policy):
+            details = {**header.payloads, "has_former_tenant": True}
+            db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == header.id).values(payloads=details))
+
+
+def is_marked(db: Connection, entry_id: str) -> bool:
+    """Lock an entry, and return its present ``has_former_tenant``. False if it has been deleted."""
+    details = db.scalar(sa.select(OUTBOX.c.payloads).where(OUTBOX.c.id == entry_id).with_for_update())
+    return bool(details and details.get("has_former_tenant"))
 
 
 def policy_of_key(key: str | None) -> str | None:

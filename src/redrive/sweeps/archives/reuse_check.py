@@ -28,8 +28,8 @@ _ARCHIVE_TIMEOUT: Final = "10min"
 """Allows a scan of an archive that ``sweep install`` has not indexed for these jobs yet."""
 _NOT_COMPARABLE: Final = ("22", "23", "42883")
 """The SQLSTATE prefixes of a value that a changed type or domain rejects, and of a type without equality."""
-_TENANT_MOVED: Final = (
-    "the payload has the key that its tenant had before a move; if the job's data has moved too, delete that data"
+TENANT_MOVED: Final = (
+    "the job has the key that its tenant had before a move; if the job's data has moved too, delete that data"
     " yourself and cancel the job"
 )
 _EXPORTED_BLOB: Final = re.compile(r"\\x((?:[0-9a-f]{2})+)")
@@ -47,7 +47,7 @@ def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Seque
     """Return the reason to withhold each job that has one, by idempotency key. The entries must be of one ``kind``."""
     withheld = _find_reused(target, policy, entries)
     for key in (key for entry in entries if entry.has_former_tenant for key in entry.payloads):
-        withheld[key] = Reuse(f"{withheld[key].reason} and {_TENANT_MOVED}" if key in withheld else _TENANT_MOVED)
+        withheld[key] = Reuse(f"{withheld[key].reason} and {TENANT_MOVED}" if key in withheld else TENANT_MOVED)
     return withheld
 
 

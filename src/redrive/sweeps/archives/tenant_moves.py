@@ -14,11 +14,14 @@ import sqlalchemy as sa
 
 from redrive.domain.values import tenant_name
 from redrive.errors import ConfigError, InvalidInput
+from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
+from redrive.sweeps.archive_storage import outbox
 from redrive.sweeps.archive_storage.archive_store import check_upgraded
 from redrive.sweeps.archives.known_policies import KnownPolicies
 from redrive.sweeps.archives.tenant_kinds import TenantKinds, TenantSchema
 from redrive.sweeps.archives.tenant_move_checks import check_new_key, refuse_open_holds
+from redrive.sweeps.archives.withheld_jobs import withhold_enqueued
 from redrive.sweeps.database.archive_tables import ARCHIVE
 from redrive.sweeps.database.guard import stop_batches
 from redrive.sweeps.database.identifiers import uuid_notations
@@ -59,6 +62,8 @@ class TenantMove:
         names = {policy.name for policy in every_policy} if policies is None else known.resolve_names(policies)
         candidates = [ARCHIVE.c.records > 0, ~is_shared, sa.true() if policies is None else ARCHIVE.c.policy.in_(names)]
         self._selected = [*candidates, ARCHIVE.c.tenant.in_(self._notations)]
+        self._policies = None if policies is None else names
+        self._shared_policies = without_tenants if old == ALL_ROWS else []
         targets, problems = known.databases()
         if problems:
             raise ConfigError(problems[0], param="cleanup", hint="nothing was moved; for details: redrive sweep check")
@@ -100,8 +105,8 @@ class TenantMove:
             shared_policies=tuple(sorted(shared)),
         )
 
-    def run(self) -> TenantMoveReport:
-        """Move the records, in one transaction per database."""
+    def run(self, ledger: Ledger) -> TenantMoveReport:
+        """Move the records, in one transaction per database, and withhold the jobs of the rows that are gone."""
         moved = Counter[str]()
         for target in self._records:
             self._await_running_batches(target)
@@ -115,7 +120,14 @@ class TenantMove:
                     moved[batch.policy] += batch.records
                 if changes:
                     db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == sa.bindparam("batch")), changes)
+                outbox.mark_former_tenant(db, self._notations, self._is_moved)
+        # The ledger comes last, because jobs pass to it from the outboxes.
+        for tenant in self._notations:
+            withhold_enqueued(ledger, tenant, self._is_moved)
         return replace(self.preview, preview=False, records=dict(sorted(moved.items())))
+
+    def _is_moved(self, policy: str) -> bool:
+        return policy not in self._shared_policies and (self._policies is None or policy in self._policies)
 
     def _await_running_batches(self, target: SweptDatabase) -> None:
         """Wait for the batches that may still commit rows under the old key.

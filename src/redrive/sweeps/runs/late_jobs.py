@@ -31,25 +31,25 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 from redrive.sweeps.archive_storage import outbox
+from redrive.sweeps.archive_storage.outbox import REPLACEMENT
 from redrive.sweeps.archives.archive import resolve_jobs
 from redrive.sweeps.archives.known_policies import KnownPolicies, unknown_policy
 from redrive.sweeps.archives.reuse_check import Reuse, find_withheld
 from redrive.sweeps.archives.reuse_lookups import ReusePlanner
 from redrive.sweeps.archives.tenant_kinds import job_separator
+from redrive.sweeps.archives.withheld_jobs import enqueue_withheld
 from redrive.sweeps.catalog.references import SchemaCatalog
 from redrive.sweeps.catalog.schema import read_schema
 from redrive.sweeps.database.archive_tables import are_installed
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import ledger_tenant
-from redrive.sweeps.runs.outbox_relay import JobQueue, enqueue_withheld, log_withheld
+from redrive.sweeps.runs.outbox_relay import JobQueue, log_withheld
 from redrive.sweeps.selection.target import SweptDatabase, error_summary
 
 VALID_US: Final = 5 * MINUTE
 """How long a check is trusted. It exceeds the longest deferral, so that a requested check is valid when it is used."""
 GROUP_SIZE: Final = 10_000
 _RETRY_US: Final = MINUTE
-_REPLACEMENT: Final = "/withheld"
-"""Follows a job's idempotency key in the key of its held replacement."""
 _UNCHECKED: Final = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
 _PAUSED: Final = Outcome(
     OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=MINUTE, flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED
@@ -184,7 +184,7 @@ class LateJobs:
             withheld |= find_withheld(target, policy, similar)
         separate = job_separator(target, policy, {entry.tenant for entry in entries if withheld})
         replacements = [
-            (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reuse)
+            (self._queue.prepare(group.handler, payload, key + REPLACEMENT, ledger_tenant(entry.tenant)), reuse)
             for entry in entries
             for key, payload in entry.payloads.items()
             if (reuse := withheld.get(key))
@@ -269,7 +269,7 @@ def _plan_lookups(
 def _is_replaced(lease: Lease, tx: Tx) -> bool:
     tenant = options_of(lease.options).swept_tenant or lease.tenant
     return any(
-        tx.rows(sql("identities_among"), (delivery_id(lease.handler, tenant, key + _REPLACEMENT),))
+        tx.rows(sql("identities_among"), (delivery_id(lease.handler, tenant, key + REPLACEMENT),))
         for (key,) in tx.rows(sql("reuse_job_key"), (lease.seq,))
     )
 

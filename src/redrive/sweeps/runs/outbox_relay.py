@@ -1,30 +1,23 @@
 """Relay ``after_delete`` jobs from the outbox of a swept database to the ledger."""
 
 import logging
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
-from redrive.domain.delivery import AcceptResult, HoldReason, NewDelivery
-from redrive.domain.handlers import WITHHELD
 from redrive.domain.job_options import NO_OPTIONS
 from redrive.domain.limits import Gate, GateKind
-from redrive.domain.units import TEN_YEARS, Microseconds
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
-from redrive.ledger.lifecycle.transitions import record_transitions
-from redrive.ledger.limits.pauses import SYSTEM_ACTOR, paused_scopes
-from redrive.ledger.tables.history import BY_OPERATOR
-from redrive.ledger.tx import Tx
+from redrive.ledger.limits.pauses import paused_scopes
 from redrive.sweeps.archive_storage import outbox
 from redrive.sweeps.archives.claims import claim, next_due
 from redrive.sweeps.archives.reuse_check import Reuse, find_withheld, reuse_setting
 from redrive.sweeps.archives.tenant_kinds import job_separator
+from redrive.sweeps.archives.withheld_jobs import enqueue_withheld, withhold_enqueued
 from redrive.sweeps.database.archive_tables import OUTBOX, OUTBOX_PAYLOAD
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import ledger_tenant
@@ -125,12 +118,15 @@ def _relay(
     if jobs:
         queue.accept(jobs)
     with target.write_transaction() as db:
+        has_moved_meanwhile = not entry.has_former_tenant and outbox.is_marked(db, entry.id)
         if rejected:
             _log.warning("%s: %d after_delete jobs stay in the outbox: %s", entry.sweep, len(rejected), problem)
             db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(jobs=len(rejected)))
             db.execute(sa.update(OUTBOX_PAYLOAD).where(OUTBOX_PAYLOAD.c.entry == entry.id).values(payloads=rejected))
         else:
             db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
+    if has_moved_meanwhile:  # the move may have searched the ledger before these jobs reached it
+        withhold_enqueued(ledger, entry.tenant, lambda policy: policy == entry.policy)
 
 
 def log_withheld(policy: str, handler: str, withheld: Mapping[str, Reuse]) -> None:
@@ -141,20 +137,3 @@ def log_withheld(policy: str, handler: str, withheld: Mapping[str, Reuse]) -> No
         else:
             message = "%s: withheld %d after_delete jobs of %s, because %s; to release them, see: redrive status"
             _log.warning(message, policy, count, handler, reuse.reason)
-
-
-def enqueue_withheld(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, Reuse]], tx: Tx, now: int) -> None:
-    """Enqueue jobs on hold, with the reason in their history, and cancel the skipped ones. Existing jobs are left."""
-    # If a job expired, a replay of its handler's dead letters would run it.
-    lasting = (job._replace(policy=replace(job.policy, max_age=Microseconds(TEN_YEARS))) for job, _ in jobs)
-    held = [job._replace(destination=WITHHELD, hold=HoldReason.OPERATOR) for job in lasting]
-    results = ledger.accept_own(tx, now, held)
-    created = defaultdict(list)
-    for result, (_, reuse) in zip(results, jobs, strict=True):
-        if result.decided is AcceptResult.CREATED:
-            created[reuse].append((result.seq, 0, 0))
-    for reuse, deliveries in created.items():
-        record_transitions(tx, now, deliveries, "held", SYSTEM_ACTOR, reuse.reason, BY_OPERATOR)
-        if reuse.is_skipped:
-            skipped = lock_deliveries(tx, [seq for seq, _, _ in deliveries])
-            cancel(tx, now, skipped, SYSTEM_ACTOR, f"skipped, because {reuse.reason}")
