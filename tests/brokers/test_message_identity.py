@@ -164,6 +164,23 @@ def test_message_with_other_headers_conflicts_unless_only_its_transport_differs(
     assert (source.remaining(), source.dead_bodies()) == (0, ['{"id": 1}', '{"id": 2}'])
 
 
+@pytest.mark.parametrize("age", ["1h", "2d"], ids=["stored", "deleted by retention"])
+def test_message_with_the_key_of_another_queues_message_conflicts(
+    request: pytest.FixtureRequest, url: str, age: str
+) -> None:
+    reserved, released, clock = Source("redis-stream", request), Source("redis-stream", request), Clock()
+    queues = {"reserved": reserved.create(key="id")["orders"], "released": released.create(key="id")["orders"]}
+    with Redrive(url, queues=queues, clock=clock, retention={"delivered": "1d", "identity": "400d"}) as app:
+        app.init()
+        reserved.publish([{"id": 1}] * 2)
+        payloads = consume(app)
+        clock.advance(age)
+        app.operations.purge(app.retention, actor="test")
+        released.publish([{"id": 1}, {"id": 2}])
+        app.run(until_idle=True)
+    assert (payloads, reserved.dead_bodies(), released.dead_bodies()) == ([{"id": 1}, {"id": 2}], [], ['{"id": 1}'])
+
+
 def test_message_with_headers_conflicts_once_retention_has_deleted_the_first_job(
     request: pytest.FixtureRequest, url: str
 ) -> None:

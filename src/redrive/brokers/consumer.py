@@ -48,6 +48,7 @@ class Consumer:
         prepare: Builds a message's delivery, or raises :class:`InvalidInput` for a poison message.
         stopping: Ends :meth:`run` once the batch in progress is acknowledged.
         wait_s: Seconds that one receive waits for a message.
+        shares_keys: Whether another queue with a ``key`` has the same handler.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class Consumer:
         stopping: asyncio.Event,
         wait_s: float,
         random: Callable[[], float],
+        shares_keys: bool,
     ) -> None:
         """Set up the transfer of one broker queue's messages to the ledger. ``prepare`` converts each to a job."""
         self._queue = queue
@@ -72,6 +74,7 @@ class Consumer:
         self._prepare = prepare
         self._stopping = stopping
         self._wait_s = wait_s
+        self._shares_keys = shares_keys
         self._failures = FailureStreak(f"consuming queue {queue.name}", random)
         self._stops = StopRecorder(ledger, queue.name, "consuming")
         self._rejections = StopRecorder(ledger, queue.name, "reading")
@@ -191,7 +194,8 @@ class Consumer:
 
         def compare(tx: Tx) -> dict[int, str]:
             differences = {
-                index: find_difference(tx, self._queue, seq, deliveries[index]) for index, seq in seqs.items()
+                index: find_difference(tx, self._queue, seq, deliveries[index], shares_keys=self._shares_keys)
+                for index, seq in seqs.items()
             }
             return {index: difference for index, difference in differences.items() if difference}
 

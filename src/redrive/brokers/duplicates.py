@@ -39,14 +39,19 @@ def hash_metadata(queue: QueueSettings, metadata: str | None) -> str:
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:32] if any(parts) else ""
 
 
-def find_difference(tx: Tx, queue: QueueSettings, seq: int, duplicate: NewDelivery) -> str | None:
-    """Describe why a message may be another event than the job ``seq``, which the ledger took it to duplicate."""
+def find_difference(tx: Tx, queue: QueueSettings, seq: int, duplicate: NewDelivery, *, shares_keys: bool) -> str | None:
+    """Describe why a message may be another event than the job ``seq``, which the ledger took it to duplicate.
+
+    ``shares_keys`` means that another queue with a ``key`` has the same handler.
+    """
     for _, stored_hash in tx.rows(sql("identity_find"), (duplicate.delivery_id,)):
         if bytes(stored_hash) != duplicate.payload_hash:  # the ledger accepted it as a legacy encoding
             return "a different payload"
     digest = hash_metadata(queue, (duplicate.options or NO_OPTIONS).message)
     if (stored := options_of(stored_options(tx, seq)).message) is not None:  # an enqueued job matches any message
+        if (source := json.loads(stored).get("queue", queue.name)) != queue.name:
+            return f"came from queue {source}"
         return None if hash_metadata(queue, stored) == digest else "a different route or headers"
-    if digest and queue.key is not None and not tx.rows(sql("delivery_named"), (seq,)):
+    if (digest or shares_keys) and queue.key is not None and not tx.rows(sql("delivery_named"), (seq,)):
         return "its route and headers cannot be compared, because retention has deleted it"
     return None

@@ -114,7 +114,7 @@ class MessageReader:
         return (queue.name, message_id, sender) if sender else (queue.name, message_id)
 
     def _metadata(self, received: ReceivedMessage, notification: sns.Notification | None) -> str | None:
-        """Encode the parts of a message that ``ctx.message`` returns. If they are omitted, a key needs their hash."""
+        """Encode the parts of a message that ``ctx.message`` returns. A key needs their hash, and the queue's name."""
         mode, message = self._queue.store_headers, received.message
         is_omitted = mode == "never" or (mode == "auto" and notification is None and _is_plain(received))
         if is_omitted and self._queue.key is None:
@@ -122,14 +122,15 @@ class MessageReader:
         headers = message.headers if notification is None else {**notification.headers, **message.headers}
         properties = {"message_id": received.id} if received.id else {}
         properties |= message.properties if notification is None else notification.properties
-        fields: dict[str, Any] = {"headers": _without_broker_types(headers), "properties": properties}
+        source = {} if self._queue.key is None else {"queue": self._queue.name}
+        fields: dict[str, Any] = {"headers": _without_broker_types(headers), "properties": properties, **source}
         if received.route is not None:
             fields["exchange"], fields["routing_key"] = received.route
         if message.group is not None:
             fields["group"] = message.group
         encoded = encode_metadata(fields)
         if is_omitted:
-            return encode_metadata({"hash": hash_metadata(self._queue, encoded)})
+            return encode_metadata({"hash": hash_metadata(self._queue, encoded), **source})
         if len(encoded) <= self._max_bytes or not headers:
             return encoded
         self._warn(f"have headers larger than max_payload ({self._max_bytes} bytes), which ctx.message omits")

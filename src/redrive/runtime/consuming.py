@@ -88,6 +88,7 @@ class Consumers:
             stopping=self._stopping,
             wait_s=wait_s,
             random=app.random,
+            shares_keys=sum(other.consume == handler.name for other in app.queues.values() if other.key) > 1,
         )
 
     async def claim(self) -> None:
