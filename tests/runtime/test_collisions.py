@@ -17,7 +17,6 @@ from redrive.runtime.internals import AppInternals
 from redrive.webhooks.endpoint_template import stored_template
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("applications-separate")]
-STREAM = {"kind": "redis-stream", "url": "redis://billing:secret@127.0.0.1:1/0"}
 
 
 @pytest.fixture
@@ -76,27 +75,6 @@ def test_one_of_two_applications_that_start_together_with_a_handler_is_refused(c
     with ThreadPoolExecutor(2) as pool:
         starts = [pool.submit(start, app) for app in apps]
     assert {type(future.exception()) for future in starts} == {ConfigError, type(None)}
-
-
-@pytest.mark.parametrize(
-    ("first", "second"),
-    [
-        ({}, {"queue": "other"}),
-        ({}, {"url": "redis://127.0.0.1:1/1"}),
-        ({"kind": "rabbitmq", "url": "amqp://127.0.0.1:1"}, {"exchange": "shop", "routing_key": "orders"}),
-    ],
-    ids=["queue", "database", "exchange"],
-)
-def test_queue_name_with_another_address_is_refused(create, first, second):
-    start(create("billing", queues={"orders": STREAM | first}))
-    with pytest.raises(ConfigError, match="queue 'orders'"):
-        start(create("shop", queues={"orders": STREAM | first | second}))
-
-
-def test_queue_with_the_same_address_is_shared_despite_other_credentials(create):
-    start(create("billing", queues={"orders": STREAM}))
-    shop = start(create("shop", queues={"orders": {**STREAM, "url": "redis://shop:other@127.0.0.1:1/0"}}))
-    assert shop.send("orders", {}).created
 
 
 def test_cleanup_policy_of_another_application_is_refused(create):

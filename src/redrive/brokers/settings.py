@@ -1,11 +1,10 @@
 """The ``[queues.NAME]`` tables. Errors never quote a value, which may contain a credential."""
 
-import hashlib
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass
 from typing import Any, Final, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 lazy import ssl
 
 from redrive.domain.handlers import QUEUE_PREFIX
@@ -276,15 +275,11 @@ class QueueSettings:
             raise ConfigError(f"queues.{self.name}: {error.message}", param="queues", hint=error.hint) from None
         return url
 
-    def address_digest(self) -> str | None:
-        """Return a hash of the place to which messages are published, or None if the URL is unavailable."""
-        try:
-            url = urlsplit(self.resolve_url() if self.url else "")
-        except ConfigError:
-            return None
-        broker = (self.kind, self.region, url.hostname, url.port, url.path.strip("/"), self.prefix)
-        route = (self.queue, self.exchange, self.routing_key)
-        return hashlib.sha256(repr((broker, route)).encode()).hexdigest()[:16]
+    def broker_address(self) -> tuple[str | None, int | None, str, str | None]:
+        """Return the host, port, path and region. Raises :class:`ConfigError` if the URL is unavailable."""
+        url = urlsplit(self.resolve_url() if self.url else "")
+        path = url.path.removesuffix(f"/{self.queue}") if self.kind == "sqs" else url.path
+        return url.hostname, url.port, unquote(path).strip("/"), self.region
 
 
 OPTIONS: Final = options_of(QueueSettings)

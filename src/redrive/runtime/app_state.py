@@ -25,7 +25,7 @@ from redrive.worker.error_details import package_of
 lazy from redrive.domain.limits import Gate, Rate
 lazy from redrive.operations.context import ManagementApis
 lazy from redrive.runtime import embedded
-lazy from redrive.runtime.deployment import declare_application
+lazy from redrive.runtime.deployment import check_queues, declare_application
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.runtime.sweep_handlers import CleanupPolicies
 lazy from redrive.sweeps.policies.policy import RetentionPolicy
@@ -96,6 +96,8 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
     def _declare(self) -> None:
         if (app := AppInternals(self)).name != DEFAULT_APPLICATION:
             declare_application(app, self.ledger)
+        elif self.queues:
+            check_queues(app, self.queues)
 
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         if self._retention is None and self._default_retention is None:

@@ -1,11 +1,13 @@
 """Refuses an application whose declarations collide with those of another one in the ledger.
 
-Apart from its schedules, the default application collides with none, so naming an application is a normal deploy.
+The default application collides with another only if they define a schedule or queue differently, so naming an
+application is a normal deploy.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.schedule import Schedule
 from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.errors import ConfigError
@@ -19,14 +21,22 @@ _HINTS: Final = {
     "handler": "if each application must run its own jobs, rename it here, or use separate ledgers; if one may run "
     "the jobs of both, as for a library's task, add it to exclude_handler in the other's configuration; to move it, "
     "first deploy {owner} without it, and its jobs wait",
-    "queue": "the two addresses differ, so give this queue another name in [queues], and set queue to its name on the "
-    "broker",
     "service": "the two definitions differ, so rename it, or declare it in only one application",
     "cleanup policy": "rename it here, or to move it, first deploy {owner} without it",
     "schedule": 'give each application its own name, as in Redrive(name="billing"), and its own schedule names; to '
     "move it, first deploy {owner} without it",
 }
 """The kinds of name that cannot have two definitions."""
+_QUEUE_HINTS: Final = {
+    "name": "give each application its own name, as in Redrive(name=...), and its own names in [queues]; drain a queue "
+    "before you rename its table, and set queue to keep its name on the broker; to move it, first deploy {owner} "
+    "without it",
+    "source": "each would get only some of the messages, so give each application its own queue on the broker, or on "
+    "Redis its own group",
+    "dead": "an import takes all its messages, so give each application its own dead-letter queue; if this one only "
+    "sends, remove dead and import",
+}
+_QUEUE_PARTS: Final = {"source": "consumes a broker queue", "dead": "has a dead-letter queue"}
 _FORGET: Final = (
     "; only if {owner} is retired or is this application's former name, stop its workers and run: "
     "redrive ledger forget-application {owner} --reason renamed"
@@ -41,6 +51,7 @@ def refuse_collisions(tx: Tx, now: int, own: Deployment, defined: Mapping[str, S
             if other.application not in (own.application, DEFAULT_APPLICATION):
                 _refuse_names(own, other)
         _refuse_partial_catalog(own, current, is_in_effect=bool(read_catalog(tx)))
+    refuse_queues(own, own.names.get("queue", ()), current)
     states = {state.name: state for state in schedules.list_schedules(tx, now)}
     claimed = []
     for name, schedule in sorted(defined.items()):
@@ -58,6 +69,50 @@ def refuse_collisions(tx: Tx, now: int, own: Deployment, defined: Mapping[str, S
         if state.application == DEFAULT_APPLICATION:
             claimed.append(schedule)
     return claimed
+
+
+def refuse_queues(own: Deployment, names: Iterable[str], current: Sequence[Deployment]) -> None:
+    """Raise :class:`ConfigError` if another application has a queue's name, source or dead-letter queue.
+
+    The ledger keeps a queue's messages, health and imports by name, but each worker handles them with its own
+    configuration. A queue therefore belongs to one application.
+    """
+    for other in current:
+        for name in sorted(names):
+            if _is_rival(own, other, name, current) and (part := _find_shared_part(own, other, name)):
+                subject = "" if part == "name" else f" {_QUEUE_PARTS[part]} that"
+                detail = " (another application without a name)" if other.application == own.application else ""
+                raise ConfigError(
+                    f"queue {name!r}{subject} belongs to application {other.application}{detail}",
+                    param="queues",
+                    hint=(_QUEUE_HINTS[part] + _FORGET).format(owner=other.application),
+                )
+
+
+def _is_rival(own: Deployment, other: Deployment, queue: str, current: Sequence[Deployment]) -> bool:
+    """Return whether ``other`` can own a queue that ``own`` declares, instead of being a version of ``own``."""
+    if other.application != DEFAULT_APPLICATION:
+        return other.application != own.application
+    if own.application != DEFAULT_APPLICATION:  # once it has passed to us, our former name must not pin the queue
+        versions = [entry for entry in current if entry.application == own.application]
+        return other.is_running or all(queue not in entry.names.get("queue", ()) for entry in versions)
+    ours, theirs = ({name for name in entry.handlers if not name.startswith(QUEUE_PREFIX)} for entry in (own, other))
+    return other.is_running and own.schedules is not None and bool(ours and theirs) and ours.isdisjoint(theirs)
+
+
+def _find_shared_part(own: Deployment, other: Deployment, name: str) -> str | None:
+    """Return the key in ``_QUEUE_HINTS`` of the part of our queue that ``other`` also has."""
+    queue, their_queues = own.names["queue"][name], other.names.get("queue", {})
+    if (namesake := their_queues.get(name)) is not None:
+        # The default application may be the other one before it had a name.
+        is_identical = all(queue[part] == namesake[part] for part in queue if part in namesake)
+        if not (is_identical and DEFAULT_APPLICATION in (own.application, other.application)):
+            return "name"
+    for part in _QUEUE_PARTS:
+        is_new = part in queue and part not in (namesake or ())
+        if is_new and any(queue[part] == theirs.get(part) for theirs in their_queues.values()):
+            return part
+    return None
 
 
 def without_catalog(current: Sequence[Deployment]) -> set[str]:

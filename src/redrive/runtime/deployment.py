@@ -1,6 +1,6 @@
 """Tells the ledger what an application declares, and forgets the declarations of one that is gone."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from redrive.domain.actor import Role, require_permission
@@ -16,7 +16,8 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.deployments import Deployment
 from redrive.ledger.tables.subscriptions import read_catalog
 from redrive.ledger.tx import Tx
-from redrive.runtime.collisions import refuse_collisions, without_catalog
+from redrive.runtime.collisions import refuse_collisions, refuse_queues, without_catalog
+lazy from redrive.brokers.ownership import define_queue
 lazy from redrive.endpoints import upkeep
 lazy from redrive.operations.limits.service import dump_limits
 lazy from redrive.runtime.internals import AppInternals
@@ -32,6 +33,7 @@ def describe_deployment(app: AppInternals, *, is_worker: bool = True) -> Deploym
     digests = {name: schedules.deployment_digest(schedule) for name, schedule in app.known_schedules.items()}
     names = _worker_names(app) if is_worker else {}
     names["service"] = {name: service.digest() for name, service in (app.services or {}).items()}
+    names["queue"] = _define_queues(app)
     names["capture"] = {name: app.name for name, queue in app.queues.items() if queue.kind == "celery"}
     if (template := app.endpoint_template) is not None and template.event_types is not None:
         names["catalog"] = {"event_types": len(template.catalog)}
@@ -45,16 +47,19 @@ def describe_deployment(app: AppInternals, *, is_worker: bool = True) -> Deploym
     )
 
 
+def _define_queues(app: AppInternals) -> dict[str, Any]:
+    return {name: define_queue(queue) for name, queue in app.queues.items()}
+
+
 def _worker_names(app: AppInternals) -> dict[str, dict[str, Any]]:
     """Return the names that only workers declare. Code cannot be compared, so its definition is its application."""
     names = {"limit": dump_limits(app.limits)}
-    if app.name == DEFAULT_APPLICATION:  # it collides with none
+    if app.name == DEFAULT_APPLICATION:  # its handlers and policies collide with none
         return names
     jobs = {name: job for name, job in app.job_handlers.items() if not app.worker_settings._excludes(name)}
     shared = {WEBHOOK, *SWEEPS, *(queue.handler for queue in app.queues.values())}
     own = [name for name, job in jobs.items() if not (job.is_dispatcher or name.startswith(CELERY_PREFIXES))]
     names["handler"] = {name: app.name for name in own if name not in shared}
-    names["queue"] = {name: queue.address_digest() for name, queue in app.queues.items() if queue.handler in jobs}
     if CLEANUP in jobs:
         names["cleanup policy"] = dict.fromkeys(app.cleanup_policies.known.configured, app.name)
     return names
@@ -103,6 +108,14 @@ def declare_application(app: AppInternals, ledger: Ledger) -> None:
         _record(tx, now, own)
 
     ledger.transact_sync(write, "operator")
+
+
+def check_queues(app: AppInternals, names: Collection[str]) -> None:
+    """Raise :class:`ConfigError` if one of the named queues belongs to another application. Only reads, and blocks."""
+    if names:
+        own, now = Deployment(app.name, frozenset(), names={"queue": _define_queues(app)}), app.ledger.estimate()
+        stored = app.ledger.lookup_sync(lambda tx: deployments.list_deployments(tx, now))
+        refuse_queues(own, names, deployments.unreplaced(stored, now))
 
 
 def leave_to_owner(ledger: Ledger, application: str, fence: int, is_owner: Callable[[Deployment], bool]) -> None:

@@ -1,10 +1,11 @@
 """An application's broker queues, and the transactional outbox that sends to them."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
 from redrive.domain.delivery import NewDelivery
@@ -16,10 +17,12 @@ from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit
 from redrive.domain.policy import Policy, ResolvedPolicy
-from redrive.errors import ConfigError, InvalidInput, UnknownHandler
+from redrive.domain.units import MINUTE
+from redrive.errors import ConfigError, InvalidInput, LedgerError, UnknownHandler
 from redrive.jobs.producer.job_spec import JobSpec, with_parent_tenant
 from redrive.jobs.producer.results import Job
-from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.ledger.base import EnqueueRequest, PublishRequest, WriteRequest
+from redrive.process.threads import to_daemon_thread
 from redrive.runtime.registry import HandlerRegistry
 from redrive.runtime.task_defaults import register_built_in
 lazy from redrive.access.messages import require_message_permission
@@ -31,7 +34,11 @@ lazy from redrive.brokers.settings import QueueSettings, parse_queues
 lazy from redrive.domain.message import CONTENT_TYPE
 lazy from redrive.domain.message_copy import ConfiguredQueue
 lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.runtime.deployment import check_queues
 lazy from redrive.runtime.internals import AppInternals
+
+_OWNER_CHECK_US: Final = MINUTE
+"""Interval at which a sender checks that its queue belongs to no other application."""
 
 
 async def _publish(context: object, payload: object) -> None:
@@ -44,6 +51,7 @@ class QueueRegistry(HandlerRegistry):
 
     queues: Mapping[str, QueueSettings] = frozendict()
     """The configured queues, by name."""
+    _owner_checked_at: Mapping[str, int] = frozendict()
 
     def add_queues(self, queues: Mapping[str, Any]) -> None:
         """Configure queues, replacing any with the same name. Running workers are not affected.
@@ -59,6 +67,7 @@ class QueueRegistry(HandlerRegistry):
             versions = envelope_versions(settings) | copy_versions(settings)
             self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
             self.queues = frozendict({**self.queues, name: settings})
+        self._owner_checked_at = frozendict()
 
     @property
     def _declared_queues(self) -> Mapping[str, QueueSettings]:
@@ -188,6 +197,31 @@ class QueueRegistry(HandlerRegistry):
             return with_message(delivery, message, limit)
 
         return replace(request, items=[self._rejections.count_error(prepare)])
+
+    def _submit[T](self, request: WriteRequest[T], connection: Any) -> T:
+        if names := self._unchecked_queues(request):
+            self._check_owners(names)
+        return super()._submit(request, connection)
+
+    async def _submit_async[T](self, request: WriteRequest[T], connection: Any) -> T:
+        if names := self._unchecked_queues(request):
+            await to_daemon_thread(self._check_owners, names)
+        return await super()._submit_async(request, connection)
+
+    def _unchecked_queues(self, request: object) -> set[str]:
+        """Return the queues to which a request sends, and whose owner has not been checked recently."""
+        if not (self.queues and isinstance(request, EnqueueRequest)):
+            return set()
+        names = {job.destination for job in request.items if job.handler.startswith(QUEUE_PREFIX)} & self.queues.keys()
+        return {
+            name for name in names if self._owner_checked_at.get(name, 0) <= self.ledger.estimate() - _OWNER_CHECK_US
+        }
+
+    def _check_owners(self, names: set[str]) -> None:
+        """Refuse to send to another application's queue, whose workers would publish with their own address."""
+        with suppress(LedgerError):  # a producer's role need not read deployments, and the write reports an outage
+            check_queues(AppInternals(self), names)
+        self._owner_checked_at = frozendict({**self._owner_checked_at, **dict.fromkeys(names, self.ledger.estimate())})
 
     def _correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""

@@ -173,6 +173,12 @@ def producers_url(database: str) -> Iterator[str]:
 
 
 @pytest.mark.slow
+def test_send_needs_only_producer_grants(producers_url: str) -> None:
+    with Redrive(producers_url, queues={"orders": {"kind": "sqs"}}) as app:
+        assert app.send("orders", {}).created
+
+
+@pytest.mark.slow
 @pytest.mark.promise("enqueue-no-error-after-acceptance")
 def test_cli_enqueues_and_publishes_with_only_producer_grants(
     producers_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

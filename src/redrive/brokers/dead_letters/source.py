@@ -4,7 +4,6 @@ import hashlib
 from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple, Self
-from urllib.parse import unquote, urlsplit
 
 from redrive.brokers.incoming import find_tenants
 from redrive.brokers.limits import check_message, max_bytes
@@ -129,7 +128,5 @@ def _dead_queue_name(queue: QueueSettings) -> tuple[str, str]:
 
 def _source_key(queue: QueueSettings) -> str:
     """Hash the broker address and dead-letter queue, so that queues that share a dead-letter queue get the same key."""
-    url = urlsplit(queue.resolve_url())
-    path = url.path.removesuffix(f"/{queue.queue}") if queue.kind == "sqs" else url.path
-    address = (url.hostname, url.port, unquote(path).strip("/"), queue.region, _dead_queue_name(queue))
+    address = (*queue.broker_address(), _dead_queue_name(queue))
     return hashlib.sha256(repr(address).encode()).hexdigest()[:32]

@@ -15,6 +15,8 @@ lazy from redrive.brokers.dead_letters.peek import peek_dead_letters
 lazy from redrive.brokers.dead_letters.report_importer import open_importer
 lazy from redrive.brokers.dead_letters.source import DeadLetterSource
 lazy from redrive.brokers.dead_letters.store import COUNTS
+lazy from redrive.runtime.deployment import check_queues
+lazy from redrive.runtime.internals import AppInternals
 
 Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]
@@ -46,6 +48,7 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
     ledger = app.ledger
     require_permission(session.actor, Role.OPERATOR, "import dead letters", None)
     source = DeadLetterSource.of(app.queues, name)
+    check_queues(AppInternals(app), [name])
 
     async def run() -> dict[str, int]:
         async with aclosing(open_importer(ledger, source, session.actor)) as importer:

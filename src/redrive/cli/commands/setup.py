@@ -41,7 +41,7 @@ lazy from redrive.ledger.maintenance.shared_retention import check_periods, read
 lazy from redrive.ledger.sqlite.connect import wal_defect
 lazy from redrive.ledger.tables.deployments import list_deployments
 lazy from redrive.runtime.collisions import refuse_collisions
-lazy from redrive.runtime.deployment import declare_application, describe_deployment
+lazy from redrive.runtime.deployment import check_queues, declare_application, describe_deployment
 lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 lazy from redrive.webhooks.secret_checks import check_expiry
@@ -111,6 +111,7 @@ def init(session: CliSession, allow_published: AllowPublished = False, force_ser
         app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     has_recorded = options.record(created=created)
+    check_queues(AppInternals(app), app.queues)
     if app.name != DEFAULT_APPLICATION or app.endpoint_template is not None:
         declare_application(AppInternals(app), app.ledger)
     changed_services = _apply_services(session, force=force_services)
