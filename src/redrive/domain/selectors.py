@@ -4,9 +4,10 @@ An omitted selector matches everything. None or a blank string is usually a fail
 action refuses it instead of treating it as omitted.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
+from redrive.domain.actor import DEFAULT_TENANT, tenants_of
 from redrive.errors import InvalidInput
 
 _MAX_SELECTOR_LENGTH = 32_768
@@ -39,6 +40,25 @@ def refuse_missing(selectors: Mapping[str, object]) -> None:
                 if name == "destination":
                     hint += "; to select dead jobs without a destination, use '-'"
                 raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
+
+
+def require_tenant_of_key(filters: Collection[str], actor: str, find_tenants: Callable[[], Collection[str]]) -> None:
+    """Raise :class:`InvalidInput` if a tenant's own key is among the named filters, and its tenant is not.
+
+    One matching tenant proves nothing, because the intended tenant's work may have finished. The exception is the
+    tenant ``default``, which has the work that was also submitted without a tenant.
+    """
+    name = next((name for name in PER_TENANT_FILTERS if name in filters), None)
+    if name is None or "tenant" in filters or len(tenants_of(actor) or ()) == 1:
+        return
+    tenants = sorted(find_tenants())
+    if tenants not in ([], [DEFAULT_TENANT]):
+        names = ", ".join(tenants[:10]) + (" and others" if len(tenants) > 10 else "")
+        raise InvalidInput(
+            f"`{name}` needs a tenant, because tenants can use the same value; it matches work of {names}",
+            param="tenant",
+            hint="pass `tenant`, or confirm a preview to act on every tenant that it lists",
+        )
 
 
 def without_none(**options: Any) -> dict[str, Any]:

@@ -2,14 +2,14 @@
 
 import contextlib
 import enum
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
-from redrive.domain.actor import DEFAULT_TENANT, tenants_of, within_tenant
+from redrive.domain.actor import within_tenant
 from redrive.domain.delivery import Disposition
 from redrive.domain.filters import FILTER_NAMES, NamedTask
-from redrive.domain.selectors import OMITTED, PER_TENANT_FILTERS, refuse_missing
+from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.domain.values import duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter, Parameter, to_filter_value
@@ -41,25 +41,6 @@ def read_target(deliveries: str | Iterable[str], options: Mapping[str, Any], act
     for name in filters:
         raise InvalidInput(f"`{name}` does not apply to an ID", param=name, hint=f"remove `{name}`")
     return Target(check_ids(deliveries), {}, actor)
-
-
-def require_tenant_of_key(filters: Collection[str], actor: str, find_tenants: Callable[[], Collection[str]]) -> None:
-    """Raise :class:`InvalidInput` if a tenant's own key is among the named filters, and its tenant is not.
-
-    One matching tenant proves nothing, because the intended tenant's work may have finished. The exception is the
-    tenant ``default``, which has the work that was also submitted without a tenant.
-    """
-    name = next((name for name in PER_TENANT_FILTERS if name in filters), None)
-    if name is None or "tenant" in filters or len(tenants_of(actor) or ()) == 1:
-        return
-    tenants = sorted(find_tenants())
-    if tenants not in ([], [DEFAULT_TENANT]):
-        names = ", ".join(tenants[:10]) + (" and others" if len(tenants) > 10 else "")
-        raise InvalidInput(
-            f"`{name}` needs a tenant, because tenants can use the same value; it matches work of {names}",
-            param="tenant",
-            hint="pass `tenant`, or confirm a preview to act on every tenant that it lists",
-        )
 
 
 def check_ids(ids: str | Iterable[str]) -> tuple[str, ...]:

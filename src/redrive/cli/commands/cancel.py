@@ -19,12 +19,11 @@ from redrive.cli.commands.delivery import subject_text
 from redrive.cli.commands.replay_output import print_replay_change
 from redrive.cli.operation_options import operation_options
 from redrive.cli.session import CliSession
-from redrive.domain.selectors import OMITTED
+from redrive.domain.selectors import OMITTED, require_tenant_of_key
 from redrive.domain.text import plural
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.cancel.entry import CancelOptions
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport
-lazy from redrive.operations.filtering import require_tenant_of_key
 
 Subjects = Annotated[
     list[str] | None,

@@ -6,11 +6,10 @@ from typing import Literal, Unpack
 from redrive.access.declaration import BY_EVENT_TYPE, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.filters import SELECTORS, UnfinishedOptions
-from redrive.domain.selectors import OMITTED
+from redrive.domain.selectors import OMITTED, require_tenant_of_key
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.cancel.cancellation import select_cancellation
 lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport, SeenCancellation
-lazy from redrive.operations.filtering import require_tenant_of_key
 
 
 class CancelOptions(UnfinishedOptions, total=False):

@@ -18,6 +18,7 @@ from redrive.access import lookup
 from redrive.domain.actor import Actor, event_types_of, is_unrestricted_actor, role_of, tenants_of
 from redrive.domain.limits import Breaker, GateKind, LiteralGate
 from redrive.domain.recovery import ExclusionReason
+from redrive.domain.selectors import require_tenant_of_key
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
@@ -34,7 +35,7 @@ from redrive.operations.bulk.report import BulkReport
 from redrive.operations.bulk.run import selection_time
 from redrive.operations.context import ManagementApis, sole_id
 from redrive.operations.dead_letters.selected import dead_between
-from redrive.operations.filtering import Target, read_target, require_tenant_of_key, to_filter_fields
+from redrive.operations.filtering import Target, read_target, to_filter_fields
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
 from redrive.operations.replays.access import check_person

@@ -11,16 +11,17 @@ from redrive.domain.actor import Role, is_unrestricted_actor
 from redrive.domain.etags import ETag
 from redrive.domain.recovery_rules import ApprovalThreshold, RecoveryRules, is_same_person
 from redrive.domain.release import ReplayState
+from redrive.domain.selectors import require_tenant_of_key
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import reservations
+from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.ledger.records import PageTuple, Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
-from redrive.operations.filtering import require_tenant_of_key, to_filter_options
 from redrive.operations.replays import rules
 from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.kinds.base import invalid_cursor
@@ -155,7 +156,7 @@ class Plans:
         """
         require_type(selection, Selection, "selection")
         if start and seen is None:
-            filters = to_filter_options(selection.filter)
+            filters = [parameter.name for parameter in PARAMETERS if getattr(selection.filter, parameter.field)]
             require_tenant_of_key(filters, actor, lambda: self._planner.preview(selection, actor).tenants)
         return self._planner.create(
             selection, reason=reason, actor=actor, pacing=pacing or Pacing(), seen=seen, start=start, attended=attended

@@ -8,10 +8,9 @@ from redrive.access.declaration import BY_EVENT_TYPE, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.filters import SELECTORS
 from redrive.domain.limits import Rate
-from redrive.domain.selectors import OMITTED
+from redrive.domain.selectors import OMITTED, require_tenant_of_key
 from redrive.operations.context import OperationHost
 lazy from redrive.ledger.tables.replay_plans import ReplayView
-lazy from redrive.operations.filtering import require_tenant_of_key
 lazy from redrive.operations.replays.pacing import Pacing
 lazy from redrive.operations.replays.planner import ReplayPlanner
 lazy from redrive.operations.replays.preview import PlanPreview, SeenPlan

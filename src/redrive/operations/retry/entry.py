@@ -7,10 +7,9 @@ from redrive.access.declaration import BY_EVENT_TYPE, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.filters import SELECTORS, UnfinishedOptions
 from redrive.domain.limits import Rate
-from redrive.domain.selectors import OMITTED
+from redrive.domain.selectors import OMITTED, require_tenant_of_key
 from redrive.operations.context import OperationHost
 lazy from redrive.operations.bulk.report import BulkReport, SeenRetry
-lazy from redrive.operations.filtering import require_tenant_of_key
 lazy from redrive.operations.retry.early_retry import retry_selection
 
 
