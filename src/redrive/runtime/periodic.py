@@ -249,7 +249,8 @@ def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:
     has_sensitive_runs = any(handler is not None and handler.is_sensitive for handler in handlers)
     runs_application_code = app.hooks._registered.enqueue or app.run_senders
     prepare = app.prepare_runs if has_events or has_sensitive_runs or runs_application_code else None
-    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
+    known, exclusive = app.known_schedules.values(), {name for name, _ in app.run_senders}
+    return Scheduler(app.ledger, known, enqueue, number, prepare=prepare, exclusive=exclusive, application=app.name)
 
 
 def schedules_retention(app: AppInternals) -> bool:

@@ -9,7 +9,7 @@ workers with a different one ignore the schedule. No worker changes the definiti
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -23,6 +23,7 @@ from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.jobs.schedules.runs import InsertRuns, PrepareRuns, ScheduledRun
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import ScheduleState, definition_digest
@@ -35,6 +36,8 @@ CHUNK_SIZE: Final = 1000
 """Maximum number of due times processed in one transaction."""
 REJECTED_RETRY_US: Final = 10_000_000
 """Interval between attempts to enqueue a run that middleware has rejected, or whose destination is missing."""
+_CLAIM_S: Final = 10.0
+"""Seconds after which another worker takes over the runs of an exclusive schedule from one that may have died."""
 
 
 class _UnpreparedRuns(Conflict):
@@ -49,7 +52,8 @@ class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
     ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
-    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``.
+    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``. Only one worker at a time
+    prepares the runs of the ``exclusive`` schedules, whose sending code cannot learn that another worker was first.
     """
 
     def __init__(
@@ -60,9 +64,10 @@ class Scheduler:
         worker: Callable[[], int],
         *,
         prepare: PrepareRuns | None = None,
+        exclusive: Container[str] = (),
         application: str = DEFAULT_APPLICATION,
     ) -> None:
-        self._prepare, self._application = prepare, application
+        self._prepare, self._exclusive, self._application = prepare, exclusive, application
         self._rejected_until: dict[str, int] = {}
         self._ledger = ledger
         self._schedules = tuple(known)
@@ -119,6 +124,19 @@ class Scheduler:
         return had_work
 
     def _advance(self, schedule: Schedule) -> bool:
+        """Process one chunk of due times, unless another worker has claimed them. Return whether more may remain."""
+        if schedule.name not in self._exclusive:
+            return self._advance_chunk(schedule)
+        claim = f"runs of schedule {schedule.name}"
+        if not try_win_election(self._ledger, claim, _CLAIM_S):
+            self._rejected_until[schedule.name] = self._ledger.estimate() + POLL_INTERVAL_US
+            return False
+        try:
+            return self._advance_chunk(schedule)
+        finally:
+            reopen_election(self._ledger, claim)
+
+    def _advance_chunk(self, schedule: Schedule) -> bool:
         """Process one chunk of due times, and return whether more may remain.
 
         With middleware, a first transaction only finds the runs. A second one enqueues them if they are still the same.

@@ -8,8 +8,7 @@ import pytest
 from celery import Celery
 from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
-from tests.support.celery_bridge_rig import bridge_rig
-from tests.support.celery_bridge_tasks import do_nothing, recording_task
+from tests.support.celery_bridge_tasks import do_nothing
 
 from redrive import Redrive
 from redrive.contrib.celery import run_on
@@ -118,11 +117,14 @@ def test_each_due_time_is_one_job_of_the_task(rig):
 
 
 @pytest.mark.slow
-def test_workers_that_both_send_a_due_time_store_one_job(rig):
-    rivals = []
+@pytest.mark.parametrize(("stall_s", "sends"), [(0, 1), (11, 2)])
+def test_rival_sends_a_due_time_only_after_the_claim_has_expired_and_stores_no_second_job(rig, stall_s, sends):
+    rivals, sent = [], []
 
     def let_rival_run():
+        sent.append(True)
         while rivals:
+            rig.harness.pass_time(stall_s * SECOND)
             rivals.pop().tick(threading.Event())
 
     rig.task(do_nothing, name="report")
@@ -133,7 +135,7 @@ def test_workers_that_both_send_a_due_time_store_one_job(rig):
 
     create_scheduler(rig.app._internals, lambda: 1).tick(threading.Event())
 
-    assert (rivals, rig.job_count("report")) == ([], 1)
+    assert (rivals, len(sent), rig.job_count("report")) == ([], sends, 1)
 
 
 @pytest.mark.slow
@@ -146,19 +148,14 @@ def test_entry_can_send_another_applications_task(rig):
     assert rig.job_count("billing.close") == 1
 
 
-@pytest.mark.slow
-def test_unnamed_entries_of_a_sensitive_task_store_no_argument(request, tmp_path):
-    request.param = "sqlite"  # whose files can be searched
-    with bridge_rig(request, tmp_path, app_options={"secret_keys": "k" * 32}) as rig:
-        sync = recording_task(rig, name="sync", sensitive=True)
-        rig.celery.add_periodic_task(3600, sync.s("hunter2"))
-        rig.celery.add_periodic_task(3600, sync.s("hunter3"))
+@pytest.mark.parametrize("is_workflow", [False, True])
+def test_unnamed_entry_is_refused_without_quoting_its_arguments(is_workflow):
+    celery = Celery(set_as_current=False, fixups=[])
+    sync = celery.task(do_nothing, name="sync", shared=False)
+    celery.add_periodic_task(3600, sync.map(["hunter2"]) if is_workflow else sync.s("hunter2"))
 
-        rig.work()
-        rig.work(after_s=3600)
+    with pytest.raises(ConfigError, match="has no name") as refusal:
+        schedules_of(celery.conf.beat_schedule)
 
-        assert sorted(rig.calls) == ["hunter2", "hunter3"]
-        assert [entry.name for entry in rig.app.schedules.list()] == ["sync", "sync 2"]
-        files = [path for path in tmp_path.rglob("*") if path.is_file()]
-        assert files
-        assert not any(b"hunter" in path.read_bytes() for path in files)
+    assert "name=" in refusal.value.hint
+    assert "hunter2" not in str(refusal.value)

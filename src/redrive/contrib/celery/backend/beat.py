@@ -3,7 +3,6 @@
 import contextlib
 import hashlib
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -31,16 +30,13 @@ _CRON_FIELDS: Final = {"minute": 60, "hour": 24, "day_of_month": 31, "month_of_y
 
 def register_schedules(bridge: CeleryBridge) -> None:
     """Define a schedule for each entry, in place of those that an earlier call has defined."""
-    app, unnamed = bridge.app, Counter[str]()
+    app = bridge.app
     for name, _ in app._run_senders:
         del app._schedules[name]
     app._run_senders = {}
-    for own_key, fields in sorted(bridge.celery.conf.beat_schedule.items()):
+    for key, fields in sorted(bridge.celery.conf.beat_schedule.items()):
         if (task_name := fields.get("task")) == "celery.backend_cleanup":  # ledger retention deletes the results
             continue
-        if (key := own_key).startswith(f"{task_name}("):  # add_periodic_task's default name quotes the arguments
-            unnamed[task_name] += 1
-            key = task_name if unnamed[task_name] == 1 else f"{task_name} {unnamed[task_name]}"
         if (name := _schedule_name(key)) in app._schedules:
             raise ConfigError(f"beat entry {key!r} has the name of another schedule", hint="rename one of them")
         if not task_name or fields.get("schedule") is None:
@@ -118,6 +114,6 @@ def _send(bridge: CeleryBridge, entry: Any) -> tuple[str, TaskAttempt]:
     with RUNNING_ATTEMPT.set(attempt):
         beat.Scheduler(bridge.celery, lazy=True).apply_async(entry, advance=False)
     task_ids = [write[1] for write in attempt.writes if write[0] == "send_task"]
-    if not task_ids:  # the task may lock out duplicates, and another worker may be about to commit this run
+    if not task_ids:  # the task may lock out duplicates
         raise Conflict(f"apply_async of task {entry.task} sent no message")
     return str(task_ids[-1]), attempt

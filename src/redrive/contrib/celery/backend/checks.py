@@ -69,6 +69,11 @@ def _application_problems(celery: Any) -> Iterator[tuple[str, str]]:
         yield f"task_protocol is {conf.task_protocol!r}", "remove task_protocol"
     for name in _broadcast_queues(celery):
         yield f"queue {name} is a broadcast queue", "use an ordinary queue, because each job runs on one worker"
+    for task_name in _tasks_with_unnamed_entries(conf):
+        yield (
+            f"a periodic entry of task {task_name} has no name",
+            "give each add_periodic_task call a permanent name without parentheses, such as name='bill-eu'",
+        )
     # This scheduler is often chosen on beat's command line, so its installed Django app is the only sign of it.
     if "django_celery_beat.models" in sys.modules or _has_custom_scheduler(conf):
         yield (
@@ -96,6 +101,18 @@ def _is_sent_by_another_application(task: Any) -> bool:
     if type(imported) is not PromiseProxy and not issubclass(type(imported), Task):
         return False  # a shared_task follows the current application
     return imported.name == task.name and not hasattr(imported.app, "redrive_bridge")
+
+
+def _tasks_with_unnamed_entries(conf: Any) -> Iterator[str]:
+    """Yield the task of each entry that has Celery's default name, which is the text of its call or workflow.
+
+    A schedule's progress and pause belong to its name. Arguments cannot stand in for one, because they may be secret,
+    change in a deploy, or differ between workers, which would then each run the entry.
+    """
+    for key, entry in conf.beat_schedule.items():
+        task_name = str(entry.get("task"))
+        if key.startswith(f"{task_name}(") or (task_name.startswith("celery.") and "(" in key):
+            yield task_name
 
 
 def _has_custom_scheduler(conf: Any) -> bool:
