@@ -103,14 +103,33 @@ class LedgerBackend(ChordBackend):
         return {"status": states.SUCCESS, "result": value, "traceback": None, "date_done": date_done}
 
     def wait_for_pending(self, result: Any, *args: Any, **options: Any) -> Any:
-        """Wait for a result. Raises :class:`NotFound` if its workflow cannot start before the caller commits."""
-        if not self.app.conf.task_always_eager and self._is_uncommitted(_first_task_id(result)):
+        """Wait for a result. Raises :class:`NotFound` if it cannot arrive while the caller waits."""
+        self._refuse_endless_wait(result)
+        return super().wait_for_pending(result, *args, **options)
+
+    def iter_native(self, result: Any, *args: Any, **options: Any) -> Any:
+        """Yield a group's results as they arrive. Raises like :meth:`wait_for_pending`."""
+        self._refuse_endless_wait(result)
+        return super().iter_native(result, *args, **options)
+
+    def _refuse_endless_wait(self, result: Any) -> None:
+        if self.app.conf.task_always_eager:
+            return
+        if (attempt := closing_attempt()) is not None:
+            held = {attempt.task_id, *(write[1] for write in attempt.writes if write[0] in ("send_task", "put_state"))}
+            for task_id in held.intersection(_task_ids(result)):
+                if self.get_state(task_id) not in states.READY_STATES:
+                    raise NotFound(
+                        f"cannot wait for task {task_id} in a hook or errback, because the task or its result commits "
+                        "only after that code has returned",
+                        hint="remove the wait, and chain or link the code that needs the result",
+                    )
+        if (first_id := next(_task_ids(result), None)) is not None and self._is_uncommitted(first_id):
             raise NotFound(
                 f"cannot wait for task {result.id}, because the transaction that sent it has not committed",
                 hint="call get() after the atomic() block; under ATOMIC_REQUESTS, decorate the view with "
                 "transaction.non_atomic_requests",
             )
-        return super().wait_for_pending(result, *args, **options)
 
     def _is_uncommitted(self, task_id: str) -> bool:
         """Return whether only the caller's open transaction can see the task's latest job."""
@@ -172,13 +191,20 @@ def _readable(meta: dict[str, Any]) -> dict[str, Any]:
     return meta
 
 
-def _first_task_id(result: Any) -> str:
-    """Return the ID of a task that starts the result's workflow. Workers send the later steps."""
-    if result.parent is not None:
-        return _first_task_id(result.parent)
-    if isinstance(result, ResultSet) and result.results:
-        return _first_task_id(result.results[0])
-    return str(result.id)
+def _task_ids(result: Any) -> Iterator[str]:
+    """Yield the IDs of the tasks that a result depends on, beginning with one that starts its workflow."""
+    pending, seen = [result], set[int]()
+    while pending:
+        step = pending.pop()
+        if id(step) not in seen:  # the members of a group share its parent
+            seen.add(id(step))
+            pending.append(step)  # to be yielded after its parent
+            if isinstance(step, ResultSet):
+                pending += reversed(step.results)
+            if getattr(step, "parent", None) is not None:
+                pending.append(step.parent)
+        elif not isinstance(step, ResultSet):
+            yield str(step.id)
 
 
 def _is_outdated(row: CeleryState, job: CeleryJob | None) -> bool:
