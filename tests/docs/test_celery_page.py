@@ -67,11 +67,14 @@ def test_each_kind_of_worker_finishes_its_own_workflows(reader):
         assert (Path("new").read_text(), Path("old").exists()) == ("3", False)
 
         command = [*PROGRAMS["celery"], "-A", "shop:celery", "worker", "--pool", "solo", "--without-mingle"]
+        command += ["--loglevel", "INFO", "--logfile", "worker.log"]
         with python.Popen(command, env=environment(USE_OLD_BROKER="1", C_FORCE_ROOT="1")) as worker:
             try:
                 until(lambda: Path("old").exists() and Path("old").read_text() == "3", TIMEOUT_S)
+                run("python", "-c", "import shop; shop.celery.control.revoke('late')")
+                until(lambda: "flagged as revoked: late" in Path("worker.log").read_text(), TIMEOUT_S)
             finally:
                 worker.kill()
 
     assert Path("new").read_text() == "3"
-    assert reader.query("SELECT count(*) FROM delivery") == [(2,)]
+    assert reader.query("SELECT count(*) FROM delivery WHERE handler LIKE 'shop.%'") == [(2,)]

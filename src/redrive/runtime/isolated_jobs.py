@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -16,7 +16,7 @@ from typing import Any, Final
 from redrive.domain.delivery import Lease
 from redrive.domain.outcome import EXPIRED, OWN_FAULT, THROTTLED, Category, ExceptionText, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import Handler, LeaseGuard
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, LedgerError
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import main_guard
@@ -48,6 +48,8 @@ _RESTART_PAUSE_S: Final = 5.0
 _CRASHED: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR, error="ProcessExited")
 CANCEL_GRACE_S: Final = 1.0
 """Seconds that a cancelled job gets to stop by itself before its process is killed."""
+_SIGNAL_GRACE_S: Final = 10.0
+"""Seconds that a cancelled job gets instead if its process has been sent a signal, so that it can clean up."""
 _CANCELLED: Final = replace(_CRASHED, error="Cancelled", message="the job was cancelled, and its process was killed")
 """The job may have had an effect. The ledger ends it as cancelled because of the cancellation request."""
 _REFUSED: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
@@ -346,11 +348,23 @@ class _IsolatedHandler:
 
     async def _run(self, process: JobProcess, context: Context, worker_name: str | None) -> Outcome:
         """Run an attempt. If its process must be killed, return only once it is dead, so no retry overlaps it."""
-        cancellation = asyncio.timeout(None)
+        cancellation, is_signalled = asyncio.timeout(None), False
+
+        async def stop_when_cancelled() -> None:
+            nonlocal is_signalled
+            await asyncio.sleep(CANCEL_CHECK_S)
+            while not await context.cancel_requested_async():  # noqa: ASYNC110 - polls the ledger
+                await asyncio.sleep(CANCEL_CHECK_S)
+            if (signum := await self._cancellation_signal(context)) is not None:
+                is_signalled = True
+                process.send_signal(signum)
+            grace_s = _SIGNAL_GRACE_S if is_signalled else CANCEL_GRACE_S
+            cancellation.reschedule(asyncio.get_running_loop().time() + grace_s)
+
         try:
             async with (
                 cancellation,
-                _expire_when_cancelled(cancellation, context),
+                _in_background(stop_when_cancelled),
                 asyncio.timeout(self.job.timeout_of(context._lease)),
             ):
                 await process.channel.send_lease(context._lease, worker_name)
@@ -375,23 +389,24 @@ class _IsolatedHandler:
             self._pool.stop(process)
             raise
         process.job_count += 1
-        self._pool.release(process)
+        if is_signalled:  # the job's subprocesses must end too, and the signal must not reach another job
+            await self._pool.stop(process)
+        else:
+            self._pool.release(process)
         return outcome
+
+    async def _cancellation_signal(self, context: Context) -> int | None:
+        if self.job.prefork is not None:
+            with contextlib.suppress(LedgerError):  # the process is then killed without a signal
+                return await to_daemon_thread(self.job.prefork.cancellation_signal, context._lease.seq)
+        return None
 
 
 @contextlib.asynccontextmanager
-async def _expire_when_cancelled(timeout: asyncio.Timeout, context: Context) -> AsyncIterator[None]:
-    """Poll the ledger during the block, and make ``timeout`` expire shortly after the job is cancelled."""
-
-    async def watch() -> None:
-        while True:
-            await asyncio.sleep(CANCEL_CHECK_S)
-            if await context.cancel_requested_async():
-                timeout.reschedule(asyncio.get_running_loop().time() + CANCEL_GRACE_S)
-                return
-
-    watcher = asyncio.create_task(watch())
+async def _in_background(function: Callable[[], Coroutine[None, None, None]]) -> AsyncIterator[None]:
+    """Run a coroutine function until the block ends."""
+    task = asyncio.create_task(function())
     try:
         yield
     finally:
-        watcher.cancel()
+        task.cancel()

@@ -87,6 +87,11 @@ class JobProcess:
         """Whether the child is still running."""
         return self._child.poll() is None
 
+    def send_signal(self, signum: int) -> None:
+        """Signal the child, but not its descendants. Its ID is not reused before :meth:`stop`."""
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(self._child.pid, signum)
+
     def stop(self, grace_s: float = 0.0) -> str:
         """Give the child ``grace_s`` seconds to exit, kill it and its descendants, and describe its exit. Blocks."""
         with contextlib.suppress(OSError):

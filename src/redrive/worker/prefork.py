@@ -23,6 +23,9 @@ class Prefork(Protocol):
     def in_child(self) -> contextlib.AbstractContextManager[None]:
         """Surround the life of a forked process, in its main thread."""
 
+    def cancellation_signal(self, seq: int) -> int | None:
+        """Return the signal, if any, that asks the process of a cancelled job to stop it. Blocks."""
+
 
 @dataclass(eq=False)
 class ProcessSlots:

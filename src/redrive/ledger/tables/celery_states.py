@@ -13,7 +13,7 @@ class CeleryState(NamedTuple):
 
     kind: str
     """``task`` (its state), ``retry`` (its next message), ``job`` (its latest job, in ``seq``), ``repeat`` (each job
-    after its first) or ``group``."""
+    after its first), ``revoked``, ``signal`` (whose ID is the seq of the job to terminate) or ``group``."""
     part: str
     tenant: str
     seq: int | None

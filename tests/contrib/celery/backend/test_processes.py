@@ -15,6 +15,7 @@ from typing import Any
 import psutil
 import pytest
 import urllib3
+from celery import chord
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded, WorkerLostError
 from psycopg.conninfo import conninfo_to_dict
 from tests.support.services.process import free_port
@@ -28,7 +29,7 @@ from redrive.runtime.internals import AppInternals
 pytestmark = pytest.mark.slow
 
 SHOP = """
-import json, os, subprocess, time
+import json, os, signal, subprocess, sys, time
 from pathlib import Path
 from celery import Celery, signals
 from celery.utils.log import get_task_logger
@@ -86,6 +87,24 @@ def wait(has_descendant=False):
     while not Path("finish").exists():
         time.sleep(0.01)
     return os.getpid()
+
+@celery.task(name="tidy", shared=False)
+def tidy(has_handler):
+    if has_handler:
+        signal.signal(signal.SIGTERM, lambda *_: record("handler") or sys.exit())
+    try:
+        wait.run()
+    except Exception as error:
+        return type(error).__name__
+    finally:
+        record("finally")
+
+@celery.task(name="impatient", shared=False)
+def impatient(request, exc, traceback):
+    try:
+        pid.delay().get(timeout=1)
+    except Exception as error:
+        record(type(error).__name__)
 
 if not celery.redrive_bridge.threads:
     celery.task(name="soft", shared=False, soft_time_limit=0.1)(wait.run)
@@ -188,6 +207,38 @@ def test_crash_time_limit_or_cancellation_harms_no_other_task(shop: Any) -> None
         Path("finish").touch()
         assert value(bystander) == pids("waiting")[0]
     assert len(pids("worker_init")) == 1
+
+
+@pytest.mark.full_except("postgres")
+def test_terminated_task_gets_its_signal(shop: Any) -> None:
+    def terminate(name: str | None, *, has_handler: bool = False) -> tuple[object, int, int]:
+        Path("events").write_text("")
+        result = shop.tidy.delay(has_handler)
+        until(lambda: pids("waiting"))
+        result.revoke(terminate=True, signal=name)
+        until(result.ready)
+        return result.result if result.successful() else result.state, len(pids("handler")), len(pids("finally"))
+
+    with worker():
+        assert terminate("SIGUSR1") == ("SoftTimeLimitExceeded", 0, 1)
+        assert terminate(None) == ("REVOKED", 0, 1)
+        assert terminate("TERM", has_handler=True) == ("REVOKED", 1, 1)
+        assert terminate("SIGKILL", has_handler=True) == ("REVOKED", 0, 0)
+        Path("events").write_text("")
+        uncaught = shop.wait.delay()
+        until(lambda: pids("waiting"))
+        uncaught.revoke(terminate=True, signal=signal.SIGUSR1)
+        until(uncaught.ready)
+        assert uncaught.state == "REVOKED"
+
+
+@pytest.mark.full_except("postgres")
+def test_errback_of_a_chord_or_crash_cannot_wait_for_a_task(shop: Any) -> None:
+    shop.crash.apply_async(link_error=shop.impatient.s())
+    chord([shop.crash.s()], app=shop.celery)(shop.pid.si().on_error(shop.impatient.s()))
+    with worker():
+        until(lambda: len(pids("RuntimeError") + pids("TimeoutError")) == 2)
+    assert len(pids("RuntimeError")) == 2
 
 
 @pytest.mark.critical

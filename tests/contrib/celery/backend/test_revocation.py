@@ -1,16 +1,24 @@
 """``revoke``, the other remote control commands, and chords whose members are cancelled."""
 
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from uuid import uuid4
+
+import kombu
 import pytest
 from celery import chord, group, signals
 from celery.exceptions import ChordError
 from tests.support.celery_bridge_rig import bridge_rig
-from tests.support.celery_chords import define_tasks, kinds, recover
+from tests.support.celery_chords import define_tasks, in_seconds, kinds, recover
 from tests.support.reads_support import LEDGERS
 from tests.support.sensitive_rig import SECRET_KEYS
 
-from redrive import ConfigError
+from redrive import ConfigError, InvalidInput
+from redrive.ledger.lifecycle import celery_cancellations
 
 pytestmark = [pytest.mark.slow, pytest.mark.full_except("postgres")]
+CONTINUATIONS = ("retry", "replace", "workflow", "send")
 
 
 @pytest.fixture(params=LEDGERS)
@@ -53,21 +61,127 @@ def test_task_that_is_revoked_before_it_is_sent_never_runs(rig):
     assert rig.calls == [3]
 
 
-@pytest.mark.parametrize(("ending", "state"), [("return", "SUCCESS"), ("retry", "REVOKED"), ("replace", "REVOKED")])
+@pytest.mark.parametrize(
+    ("ending", "state"), [("return", "SUCCESS"), *((ending, "REVOKED") for ending in CONTINUATIONS)]
+)
 def test_revoked_running_task_finishes_its_attempt_but_does_not_continue(rig, ending, state):
+    nothing = rig.task(lambda: None, name="nothing")
+
     @rig.task(bind=True)
     def running(self):
         rig.calls.append("ran")
         rig.celery.control.revoke(self.request.id)
         if ending == "retry":
             raise self.retry(countdown=0)
+        if ending == "send" and len(rig.calls) == 1:
+            self.apply_async(task_id=self.request.id, countdown=10**4)
+        if ending == "workflow":
+            return self.replace(nothing.si() | running.si())
         return self.replace(running.s()) if ending == "replace" else None
 
     result = running.delay()
     rig.work()
-    rig.work()
+    rig.work(after_s=10**5)
 
     assert (rig.calls, result.state) == (["ran"], state)
+
+
+def test_every_waiting_job_of_a_reused_id_is_revoked(rig):
+    _, body, _ = define_tasks(rig)
+    results = [body.apply_async([number], task_id="reminder") for number in (1, 2)]
+    results[0].revoke()
+    rig.work()
+
+    assert (rig.calls, results[1].state) == ([], "REVOKED")
+
+
+@pytest.mark.parametrize("rig", [pytest.param("postgres", marks=pytest.mark.postgres)], indirect=True)
+def test_job_that_is_sent_while_revoke_waits_for_a_lock_is_revoked(rig, monkeypatch):
+    _, body, _ = define_tasks(rig)
+    result, lock, late = body.delay(1), celery_cancellations.lock_deliveries, [2]
+
+    def send_and_lock(tx, seqs):
+        with ThreadPoolExecutor(1) as sender:
+            while late:
+                sender.submit(body.apply_async, [late.pop()], task_id=result.id).result()
+        return lock(tx, seqs)
+
+    monkeypatch.setattr(celery_cancellations, "lock_deliveries", send_and_lock)
+    result.revoke()
+    rig.work()
+
+    assert (late, rig.calls) == ([], [])
+
+
+def test_task_that_sends_itself_is_revoked_between_its_runs(rig):
+    @rig.task(bind=True)
+    def loop(self, number):
+        rig.calls.append(number)
+        if number < 3:
+            self.apply_async([number + 1], task_id=self.request.id, eta=in_seconds(rig, 3600))
+
+    result = loop.delay(0)
+    rig.work()
+    rig.work(after_s=3600)
+    result.revoke()
+    rig.work(after_s=3600)
+
+    assert (rig.calls, result.state) == ([0, 1], "REVOKED")
+
+
+def test_id_of_a_revoked_run_can_be_used_again(rig):
+    _, body, _ = define_tasks(rig)
+
+    @rig.task(bind=True)
+    def start(self, is_revoked):
+        if is_revoked:
+            rig.celery.control.revoke(self.request.id)
+        return self.replace(body.si("first") | body.si(is_revoked))
+
+    for is_revoked in (True, False):
+        start.apply_async([is_revoked], task_id="same")
+        rig.work()
+
+    assert rig.calls == ["first", "first", False]
+
+
+def test_revocations_reach_the_workers_of_the_configured_broker(rig):
+    rig.celery.conf.update(broker_url="memory://", control_exchange=uuid4().hex)
+    control = rig.celery.control
+    with (
+        kombu.Connection("memory://") as broker,
+        closing(broker.SimpleQueue(control.mailbox.get_queue("old"))) as inbox,
+    ):
+        control.revoke("old")
+        control.revoke_by_stamped_headers({"order": "a"})
+        control.revoke("elsewhere", connection=broker)
+        received = [inbox.get_nowait().payload["arguments"] for _ in range(inbox.qsize())]
+
+    assert [fields.get("task_id") or fields["headers"] for fields in received] == [["old"], {"order": "a"}, "elsewhere"]
+
+
+def test_unreachable_broker_is_an_error_only_for_a_task_that_the_ledger_lacks(rig, caplog):
+    _, body, _ = define_tasks(rig)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        rig.celery.conf.broker_url = f"redis://:hunter2@127.0.0.1:{closed.getsockname()[1]}"
+        (result := body.delay(1)).revoke()
+        for _ in range(2):  # the first call leaves a placeholder
+            with pytest.raises(ConfigError, match="would still run") as raised:
+                rig.celery.control.revoke("old")
+
+    assert result.state == "REVOKED"
+    assert "remove broker_url" in raised.value.hint
+    assert "hunter2" not in f"{raised.value} {caplog.text}"
+
+
+def test_unsupported_signal_is_refused_and_revokes_nothing(rig):
+    _, body, _ = define_tasks(rig)
+    result = body.delay(1)
+    with pytest.raises(InvalidInput, match="SIGHUP"):
+        result.revoke(terminate=True, signal="SIGHUP")
+
+    assert result.state == "PENDING"
 
 
 def test_stamp_revokes_only_the_tasks_that_have_it(rig):

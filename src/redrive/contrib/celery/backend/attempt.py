@@ -23,6 +23,8 @@ class TaskAttempt:
     """The task's job, which owns the states that the attempt stores. None while a schedule sends a task."""
     is_sensitive: bool
     pool: str | None = None
+    run: str | None = None
+    """The running job and its generation, as a revocation lists them."""
     has_body_ended: bool = False
     writes: list[Write] = field(default_factory=list)
     result: EncodedResult | None = None

@@ -26,8 +26,8 @@ from redrive.contrib.celery.backend.bridge import CeleryBridge, policy_of
 from redrive.contrib.celery.backend.deaths import death_error
 from redrive.contrib.celery.backend.queues import find_pool
 from redrive.contrib.celery.backend.revocation import is_revoked
-from redrive.contrib.celery.backend.sending import read_time, send_task
-from redrive.contrib.celery.backend.time_limits import soft_time_limit
+from redrive.contrib.celery.backend.sending import find_tenant, read_time, send_task
+from redrive.contrib.celery.backend.time_limits import soft_time_limit, worker_sigterm_handler
 from redrive.domain.celery_message import JSON
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text
@@ -35,6 +35,7 @@ from redrive.domain.job_options import Expiry, options_of
 from redrive.domain.outcome import DELIVERED, NO_OP, SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import JOBS
 from redrive.domain.signals import NoOp, Permanent, Retry
+from redrive.ledger.lifecycle.celery_cancellations import find_signal, run_name
 from redrive.ledger.tables.celery_states import find_state, find_task, stored_id
 from redrive.process.running_job import IS_SENSITIVE
 from redrive.worker.context import Context
@@ -75,11 +76,12 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
             attempt.has_body_ended = True
             request._announce_revoked("expired", False, None, True)
             outcome = NO_OP
-        elif is_revoked(bridge, lease, payload["headers"]):
+        elif is_revoked(bridge, lease, payload):
             attempt.has_body_ended = True
             request._announce_revoked("revoked", False, None, False)
-            bridge.write(("delete_states", task_id, "revoked"))  # the ID can be used again
             outcome = NO_OP
+        elif payload.pop("lacks_tenant", False):
+            outcome = _send_with_tenant(bridge, task, payload, attempt)
         else:
             outcome = _trace(bridge, task, request, attempt)
         if attempt.retry_messages and _needs_new_jobs(bridge, task, context, attempt, payload, outcome):
@@ -93,6 +95,19 @@ def run_task(bridge: CeleryBridge, task: Any, context: Context, payload: dict[st
         raise Retry from attempt.error
     if outcome is not DELIVERED:
         raise NoOp if outcome is NO_OP else Permanent(Category.HANDLER_ERROR) from attempt.error
+
+
+def _send_with_tenant(bridge: CeleryBridge, task: Any, payload: dict[str, Any], attempt: TaskAttempt) -> Outcome:
+    """Send a step whose tenant was unknown to its sender. If the tenant function still fails, so does the step."""
+    attempt.has_body_ended = True
+    try:
+        find_tenant(bridge, payload)
+    except Exception as error:
+        attempt.error = error
+        _fail(bridge, task, payload, error, is_timeout=False)
+        return _FAILED
+    send_task(bridge, payload)
+    return NO_OP
 
 
 def _latest_message(bridge: CeleryBridge, context: Context, original: dict[str, Any]) -> dict[str, Any]:
@@ -158,12 +173,9 @@ def _trace(bridge: CeleryBridge, task: Any, request: Any, attempt: TaskAttempt) 
     """Call the tracer, and then the request's callbacks, as Celery's pool does."""
     options = {"app": bridge.celery, "hostname": HOSTNAME, "Info": _TraceInfo}
     successful_requests.discard(request.id)  # or the tracer could skip a task whose outcome was never committed
+    worker_sigterm_handler()
     try:
-        # The guard against result.get() applies to the whole process, so threads cannot have it.
-        with (
-            contextlib.nullcontext() if bridge.threads else denied_join_result(),
-            contextlib.nullcontext() if bridge.threads else soft_time_limit(request, attempt),
-        ):
+        with contextlib.nullcontext() if bridge.threads else soft_time_limit(request, attempt):
             value, info, runtime, text = trace.trace_task(
                 task, request.id, request.args, request.kwargs, request.request_dict, **options
             )
@@ -247,7 +259,9 @@ def run_revoked(bridge: CeleryBridge, context: Context, payload: dict[str, Any] 
             backend.mark_as_revoked(request.id, "revoked", request)
         else:
             was_killed = job is not None and job.last_category == Category.HANDLER_ERROR
-            reason, signal = ("terminated", 9) if was_killed else ("revoked", None)
+            reason, signal = "revoked", None
+            if job is not None and was_killed:
+                reason, signal = "terminated", bridge.app.ledger.lookup_sync(lambda tx: find_signal(tx, job.seq)) or 9
             _build_request(bridge, task, payload, False)._announce_revoked(reason, was_killed, signal, False)
     attempt.outcome = DELIVERED
 
@@ -277,9 +291,11 @@ def _running(bridge: CeleryBridge, context: Context, payload: dict[str, Any], se
     headers = payload["headers"]
     attempt = TaskAttempt(str(headers["id"]), headers.get("retries") or 0, context.tenant, seq, IS_SENSITIVE.get())
     attempt.pool = options_of(context._lease.options).named_pool
+    attempt.run = run_name(context._lease.seq, context._lease.generation)
     _attempts[context] = attempt
     bridge.celery.set_current()
-    with RUNNING_ATTEMPT.set(attempt):
+    # The guard against result.get() applies to the whole process, so threads cannot have it.
+    with RUNNING_ATTEMPT.set(attempt), contextlib.nullcontext() if bridge.threads else denied_join_result():
         yield attempt
 
 

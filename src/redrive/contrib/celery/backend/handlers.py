@@ -51,7 +51,7 @@ def register_tasks(bridge: CeleryBridge, registered: set[str]) -> None:
         if bridge.threads:
             send_signals_from_hooks(bridge)
         else:
-            bridge.prefork = CeleryPrefork(celery)
+            bridge.prefork = CeleryPrefork(bridge)
         trace._install_stack_protection()
         for name in _CELERY_LOGGERS:
             logging.getLogger(f"celery.{name}").addFilter(_hide_sensitive_data)

@@ -38,7 +38,7 @@ def run_on(
         celery_app: The Celery application.
         app: The redrive application.
         tenant: A function that returns the tenant of a :class:`TaskCall`. If it returns None, the job has the tenant of
-            the job that sends it, or else ``default``. If it raises, the task is not sent.
+            the job that sends it, or else ``default``. If it raises, the send or the workflow's step fails.
         sensitive: Encrypt every task's arguments, result and exception with ``secret_keys``, and keep them out of logs.
             For a single task, set the task option ``sensitive=True``. Off by default.
         threads: Run tasks in threads instead of child processes. They must then be thread-safe. Off by default.

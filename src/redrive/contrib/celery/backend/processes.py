@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import os
+import signal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,9 @@ from celery.utils.sysinfo import cpu_budget, is_auto_concurrency
 
 from redrive.contrib.celery.backend.bridge import CeleryBridge
 from redrive.contrib.celery.backend.execution import HOSTNAME
+from redrive.contrib.celery.backend.time_limits import terminate_task
 from redrive.errors import ConfigError
+from redrive.ledger.lifecycle.celery_cancellations import find_signal
 from redrive.log_redaction import redact_record
 from redrive.logs import JsonFormatter
 from redrive.runtime.isolation import is_child
@@ -36,8 +39,9 @@ class _SignalSender:
 class CeleryPrefork:
     """Celery's pool settings and signals. The template has the role of the main process of ``celery worker``."""
 
-    def __init__(self, celery: Any) -> None:
-        self._celery = celery
+    def __init__(self, bridge: CeleryBridge) -> None:
+        self._app = bridge.app
+        self._celery = celery = bridge.celery
         self.processes = _concurrency(celery.conf.worker_concurrency)
         self.max_jobs = int(celery.conf.worker_max_tasks_per_child or 0) or None
         max_kib = int(celery.conf.worker_max_memory_per_child or 0)
@@ -50,10 +54,17 @@ class CeleryPrefork:
     @contextlib.contextmanager
     def in_child(self) -> Iterator[None]:
         """Send the signals of a pool process. Django's fixup then drops the connections that it has inherited."""
+        for signum in (signal.SIGUSR1, signal.SIGUSR2):
+            signal.signal(signum, terminate_task)
         self._celery.loader.init_worker_process()
         signals.worker_process_init.send(sender=HOSTNAME)
         yield
         signals.worker_process_shutdown.send(sender=HOSTNAME, pid=os.getpid(), exitcode=0)
+
+    def cancellation_signal(self, seq: int) -> int | None:
+        """Return the signal that makes :func:`terminate_task` act as ``revoke`` has requested."""
+        signum = self._app.ledger.peek_sync(lambda tx: find_signal(tx, seq))
+        return signal.SIGUSR2 if signum == signal.SIGTERM else signum
 
 
 def send_signals_from_hooks(bridge: CeleryBridge) -> None:

@@ -10,7 +10,7 @@ from celery import signals
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json as kombu_json
 
-from redrive.contrib.celery.backend.attempt import closing_attempt
+from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, closing_attempt
 from redrive.contrib.celery.backend.bridge import CeleryBridge, handler_name, policy_of
 from redrive.contrib.celery.backend.queues import find_pool
 from redrive.contrib.celery.backend.time_limits import refuse_in_threads
@@ -39,6 +39,8 @@ _MAX_EXPIRY: Final = timedelta(days=3650)
 def send_task(bridge: CeleryBridge, payload: dict[str, Any]) -> None:
     """Enqueue a message's payload like ``enqueue``, with its middleware and in the framework's open transaction."""
     app, task_id = bridge.app, str(payload["headers"]["id"])
+    if (sender := RUNNING_ATTEMPT.get()) is not None and sender.task_id == task_id:
+        payload = {**payload, "sent_by": sender.run}  # revoking the sender then also stops this job
     with app._enqueue_middleware(specs := [_describe_job(bridge, payload)]) as chain:
         request = _build_request(bridge, task_id, with_parent_tenant(specs)[0])
         if (attempt := closing_attempt()) is not None:
@@ -79,11 +81,18 @@ def _describe_job(bridge: CeleryBridge, payload: dict[str, Any]) -> JobSpec:
     can_expire = expires is not None and not is_observed and _MIN_EXPIRY < expires - max(eta or now, now) < _MAX_EXPIRY
     attempt = closing_attempt()
     names = {headers["task"], *_signature_names([payload["args"], payload["kwargs"], payload["workflow"]])}
+    try:
+        tenant = find_tenant(bridge, payload)
+    except Exception:
+        if not _is_next_step():
+            raise
+        # The sender has done its work, so it must not fail. This job stays in its tenant, and never runs the task.
+        tenant, payload = None, {**payload, "lacks_tenant": True}
     return JobSpec(
         handler,
         payload,
         key=str(headers["id"]),
-        tenant=_find_tenant(bridge, payload) or DEFAULT_TENANT,
+        tenant=tenant or DEFAULT_TENANT,
         at=eta,
         policy=(bridge.app._registered_policy(handler) if task is None else None) or policy_of(task),
         pool=find_pool(bridge.celery, payload),
@@ -124,7 +133,7 @@ def chord_members(signatures: object) -> Iterator[dict[str, Any]]:
         yield from chord_members(signature["options"].get("chain"))
 
 
-def _find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
+def find_tenant(bridge: CeleryBridge, payload: dict[str, Any]) -> str | None:
     """Call the application's function, except for Celery's built-in tasks, whose arguments it does not expect."""
     headers = payload["headers"]
     if bridge.tenant is None or headers["task"].startswith("celery."):

@@ -1,13 +1,15 @@
-"""Celery's soft time limit. The hard limit is the job's ``timeout``, at which the worker kills the task's process."""
+"""Interrupts a task at its soft time limit, or to terminate it. At the hard limit, the worker kills its process."""
 
 import contextlib
 import signal
 from collections.abc import Iterator
+from functools import cache
+from types import FrameType
 from typing import Any
 
 from celery.exceptions import SoftTimeLimitExceeded
 
-from redrive.contrib.celery.backend.attempt import TaskAttempt
+from redrive.contrib.celery.backend.attempt import RUNNING_ATTEMPT, TaskAttempt
 from redrive.errors import ConfigError
 
 
@@ -41,3 +43,24 @@ def soft_time_limit(request: Any, attempt: TaskAttempt) -> Iterator[None]:
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, previous_handler)
+
+
+@cache
+def worker_sigterm_handler() -> object:
+    """Return the handler that this process had at the first call, which must come before a task sets its own."""
+    return signal.getsignal(signal.SIGTERM)
+
+
+def terminate_task(signum: int, frame: FrameType | None) -> None:
+    """Handle the signal of ``revoke(terminate=True)`` like a process of Celery's pool.
+
+    SIGUSR2 stands for SIGTERM, which a child must ignore because a service manager sends it when a drain begins.
+    """
+    if (attempt := RUNNING_ATTEMPT.get()) is None or attempt.has_body_ended:
+        return
+    if signum == signal.SIGUSR1:
+        raise SoftTimeLimitExceeded
+    handler = signal.getsignal(signal.SIGTERM)
+    if not callable(handler) or handler == worker_sigterm_handler():
+        raise SystemExit(128 + signal.SIGTERM)
+    handler(signal.SIGTERM, frame)
