@@ -168,21 +168,22 @@ def test_exception_after_the_commit_does_not_change_the_outcome(tmp_path: Path, 
 
 
 @pytest.mark.promise("close-in-transaction")
-def test_job_is_retried_if_the_handler_never_commits_its_completion(tmp_path: Path) -> None:
+def test_job_is_dead_lettered_if_the_handler_returns_without_committing_its_completion(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
 
         @app.handler("job", policy=FAST)
         def job(context: Context, payload: Any) -> None:
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                 conn.execute(INSERT, {"fence": context.fence})
+                conn.commit()
                 context.complete_in(conn)
-                if context.attempt == 2:
-                    conn.commit()
 
         enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert attempt_outcomes(app, enqueued.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
-        assert effects(app) == [2]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("permanent", "handler_error")]
+        assert "complete_in" in attempts(app, enqueued.delivery_id)[0].message
+        assert app.preview_recovery(handler="job").replay.left_out == {"in_doubt": 1}
+        assert effects(app) == [1]
         assert_verified(app)
 
 

@@ -21,7 +21,8 @@ def require_no_transaction(action: str) -> None:
     """Raise :class:`InvalidInput` if the caller is in a transaction. ``action`` completes "cannot ..."."""
     if _is_in_transaction is not None and _is_in_transaction():
         raise InvalidInput(
-            f"cannot {action} inside atomic() or ATOMIC_REQUESTS, because a rollback would not undo it",
-            hint="make the call after the commit, with transaction.on_commit(lambda: ...); "
+            f"cannot {action} in a transaction, such as atomic() or ATOMIC_REQUESTS, because a rollback would not "
+            "undo it",
+            hint="make the call after the commit, with transaction.on_commit(lambda: ...) or once autocommit is on; "
             "if a view needs the result, decorate it with transaction.non_atomic_requests",
         )

@@ -1,6 +1,6 @@
 """Names and properties of the built-in handlers."""
 
-from typing import Final
+from typing import Any, Final
 
 from redrive.domain.outcome import Category
 
@@ -77,3 +77,15 @@ def cleanup_slots(slots: int) -> int:
 def customer_tenant(tenant: str) -> str | None:
     """Return a job's tenant, or None if the job belongs to no customer."""
     return None if tenant in ("default", ALERT_TENANT) else tenant
+
+
+def with_alias(name: str, alias: str) -> str:
+    """Return the handler name for the path of a Django task or queue, in the backend with this alias."""
+    return name if alias == "default" else f"{name}:{alias}"
+
+
+def handler_name_of(task: Any) -> Any:
+    """Return the handler name of a typed or Django task. Other values are returned unchanged, for validation."""
+    if hasattr(task, "module_path"):  # the name of a Django task is only its function's
+        return with_alias(task.module_path, task.backend)
+    return getattr(task, "name", task)

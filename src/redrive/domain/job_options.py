@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.handlers import ALERT, QUEUE_PREFIX, WEBHOOK
+from redrive.domain.handlers import ALERT, QUEUE_PREFIX, WEBHOOK, handler_name_of
 from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit
 from redrive.domain.pools import DEFAULT_POOL, check_pool, is_django_queue
@@ -113,7 +113,7 @@ def check_options(
 
 def callback_name(on_failure: object) -> str:
     """Return the name of the task or handler in ``on_failure``, or raise :class:`InvalidInput`."""
-    name = getattr(on_failure, "name", on_failure)
+    name = handler_name_of(on_failure)
     if not isinstance(name, str) or getattr(on_failure, "_options", None):
         raise InvalidInput(
             "on_failure must be a task without using(), or the name of a task or handler",

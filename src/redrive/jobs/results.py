@@ -50,6 +50,13 @@ def _find_job(tx: Tx, delivery_id: str) -> tuple[int, Disposition | None]:
         seq = equal[0][0]
 
 
+def require_job(delivery_id: str, handler: str, tenant: str | None, tx: Tx) -> None:
+    """Raise the error for an unknown ID, unless the job has this handler and, if one is given, this tenant."""
+    view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
+    if view.handler != handler or tenant not in (None, view.tenant):
+        raise timeline.not_found_error(delivery_id)
+
+
 def read_state(delivery_id: str, tx: Tx) -> str:
     """Read a job's state. Raises :class:`NotFound` if it does not exist or was deleted."""
     return timeline.load_delivery(tx, _find_job(tx, delivery_id)[0]).disposition

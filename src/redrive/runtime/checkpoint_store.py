@@ -52,7 +52,7 @@ class LedgerCheckpoints:
     def save(self, lease: Lease, value: str, initial: str, connection: Any) -> CheckpointWrite:
         """Save a checkpoint in the transaction that an enqueue would use."""
         ledger, operation = self._app.ledger, partial(self._save, lease, value, initial)
-        if connection is None and (connection := self._app.current_transaction()) is None:
+        if connection is None and (connection := self._app._transaction_to_join()) is None:
             return CheckpointWrite(ledger.transact_sync(operation, _WRITE_KIND), is_committed=True)
         return CheckpointWrite(ledger.run_in(connection, operation), is_committed=False)
 

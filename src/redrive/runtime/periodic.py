@@ -272,9 +272,9 @@ def check_schedules(app: AppInternals) -> None:
                 param="schedules",
                 hint="register that handler, or correct the handler name in the schedule",
             )
-        if schedule.event_type is None and (check_arguments := app.job_handlers[schedule.handler].check_arguments):
+        if schedule.event_type is None and (handler := app.job_handlers[schedule.handler]).check_arguments:
             try:
-                check_arguments(scheduled_spec(schedule, next(schedule.timing.after(0))).payload)
+                handler.check_arguments(scheduled_spec(schedule, next(schedule.timing.after(0)), handler).payload)
             except (InvalidInput, ConfigError) as error:  # one schedule must not stop all other work
                 _log.warning("the runs of schedule %r will fail; correct its payload: %s", schedule.name, error.message)
     if schedules_retention(app) and not _has_retention_period(app):

@@ -24,7 +24,7 @@ from redrive.domain.pools import check_pool
 from redrive.domain.schedule import Schedule
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, InvalidInput
 from redrive.jobs.producer.job_spec import scheduled_spec, with_schedule_lock
 from redrive.jobs.producer.producer import Producer
 from redrive.jobs.producer.results import to_jobs
@@ -333,7 +333,9 @@ class HandlerRegistry(Producer):
             with send_runs(runs) as insert_sent:
                 yield insert_sent
             return
-        specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
+        for run in runs:  # the handler may have become sensitive since the schedule was stored
+            self._refuse_unencrypted_payload(run.schedule)
+        specs = [scheduled_spec(run.schedule, run.due_at, self._handlers.get(run.schedule.handler)) for run in runs]
         with scopes.block(), self._enqueue_middleware(specs) as chain:
             locked = [with_schedule_lock(spec, run.schedule) for spec, run in zip(specs, runs, strict=True)]
             request = self._job_request(locked, False, None)
@@ -349,6 +351,14 @@ class HandlerRegistry(Producer):
                 return [result.seq for result in results]
 
             yield insert
+
+    def _refuse_unencrypted_payload(self, schedule: Schedule) -> None:
+        if schedule.payload and self._settings_of(schedule.handler).is_sensitive:
+            raise InvalidInput(
+                f"handler {schedule.handler!r} is sensitive, but a schedule stores its payload unencrypted",
+                param="payload",
+                hint="schedule a task without secret arguments, and load the secrets in that task",
+            )
 
     def confirm(self, name: str) -> Callable[[Confirm], Confirm]:
         """Register an async function that checks whether a webhook with an unknown outcome was received.

@@ -13,7 +13,7 @@ from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
 from redrive.domain.sensitive import original_type
 from redrive.domain.values import check_reason
-from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, UnknownHandler
+from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
 from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
 from redrive.jobs.tasks.names import default_name
 from redrive.jobs.tasks.options import check_options
@@ -97,6 +97,7 @@ class TaskRegistry(HandlerRegistry):
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(build_handler(task))
                 self._handlers[task.name].arguments = task._arguments
+                self._handlers[task.name].omits_due = task._arguments.collects("due")
                 self._handlers[task.name].dump_result = task._returns.dump
                 self._handlers[task.name].check_arguments = task._arguments.load
                 self._handlers[task.name].has_secrets = task._has_secrets
@@ -137,18 +138,13 @@ class TaskRegistry(HandlerRegistry):
             self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
             return
         handler = self._handlers.get(schedule.handler)
-        if schedule.payload and self._settings_of(schedule.handler).is_sensitive:
-            raise InvalidInput(
-                f"handler {schedule.handler!r} is sensitive, but a schedule stores its payload unencrypted",
-                param="payload",
-                hint="schedule a task without secret arguments, and load the secrets in that task",
-            )
+        self._refuse_unencrypted_payload(schedule)
         if handler is None:
             if allow_unknown:
                 return
             hint = "register it, or pass allow_unknown=True if another application runs it"
             raise UnknownHandler(f"this application has no handler {schedule.handler!r}", param="handler", hint=hint)
-        spec = scheduled_spec(schedule, next(schedule.timing.after(0)))
+        spec = scheduled_spec(schedule, next(schedule.timing.after(0)), handler)
         prepare_job(spec, handler, False, self.max_payload_bytes, lambda: 0)
         if handler.check_arguments is not None:
             handler.check_arguments(spec.payload)

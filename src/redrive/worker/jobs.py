@@ -64,6 +64,7 @@ from redrive.worker.error_details import (
 )
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
+    NEVER_COMMITTED,
     NOT_RETRIED,
     SIGNALS,
     TIMED_OUT,
@@ -128,7 +129,8 @@ class TaskParameters(Protocol):
     """The parameters of a task, as far as failure callbacks need them."""
 
     def defaults(self) -> dict[str, Any]: ...
-    def missing_from(self, failed: Any) -> list[str]: ...
+    def may_have(self, name: str) -> bool: ...
+    def missing_from(self, failed: TaskParameters) -> list[str]: ...
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -174,6 +176,8 @@ class JobHandler:
     has_text_log: Callable[[], bool] = lambda: text_log.has_text_log()
     """Returns whether the process that records the outcome prints the exception with the failure's line."""
     arguments: TaskParameters | None = None
+    omits_due: bool = False
+    """Whether a schedule leaves ``due`` out of the payload, because it would reach a task's ``**kwargs``."""
     prefork: Prefork | None = None
     """With ``isolate``, runs the jobs in a fixed number of forked processes, outside the worker's slots."""
     outlasts_drain: bool = False
@@ -474,8 +478,8 @@ class JobHandler:
             )
         if await self.control.was_closed(context._lease):
             return recorded_outcome
-        self._log_failure(logging.ERROR, context, "called complete_in, and its transaction was never committed")
-        return HANDLER_FAILED
+        self._log_failure(logging.ERROR, context, "called complete_in, but never committed; commit after that call")
+        return NEVER_COMMITTED
 
     async def _outcome_of_error(
         self, context: Context, exc: BaseException, *, timed_out: bool = False

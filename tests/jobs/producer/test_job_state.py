@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from redrive import InvalidInput, Redrive
+from redrive.errors import NotFound
 from redrive.testing import Sandbox
 
 
@@ -44,3 +45,23 @@ def test_job_can_be_serialized_without_its_state(app):
     assert dataclasses.asdict(job)["delivery_id"] == job.id
     with pytest.raises(InvalidInput):
         _ = pickle.loads(pickle.dumps(job)).state
+
+
+def test_task_treats_the_job_of_another_task_or_named_tenant_as_missing(url):
+    with Redrive(url, environment="test") as app:
+        app.init()
+        reset, export = app.task(name="reset")(lambda: "link"), app.task(name="export")(lambda: "file")
+        done, pending = reset.using(tenant=7).enqueue(), reset.using(tenant=7, delay="1h").enqueue()
+        app.run(burst=True)
+        for other in (export, export.using(tenant=7), reset.using(tenant="acme"), reset.using(tenant="default")):
+            assert other.job(done.id).state == "missing"
+            with pytest.raises(NotFound):
+                other.job(done.id).result(0)
+            with pytest.raises(NotFound):
+                asyncio.run(other.job(done.id).result_async(0))
+            with pytest.raises(NotFound):
+                other.job(pending.id).cancel()
+        with pytest.raises(InvalidInput):
+            reset.using(tenant=None).job(done.id)
+        assert reset.job(done.id).result(0) == reset.using(tenant=7).job(done.id).result(0) == "link"
+        assert reset.using(tenant="7").job(pending.id).cancel()

@@ -39,3 +39,18 @@ def test_tenants_schedule_is_checked_with_one_of_its_own_due_times():
         app.tenant_schedules.set("report", "report", cron="0 0 * * *", payload={"days": 3})
         with pytest.raises(PayloadInvalid):
             app.tenant_schedules.set("report", "report", cron="0 8 * * *", payload={"days": 3})
+
+
+def test_kwargs_get_due_from_a_caller_but_not_from_a_schedule():
+    app, calls = Redrive(), []
+
+    @app.schedule("declared", cron="@daily", payload={"days": 1})
+    @app.task(name="command")
+    def command(**options: int | str) -> None:
+        calls.append(options)
+
+    with Sandbox(app) as sandbox:
+        command.enqueue(due="2027-01-01T00:00Z")
+        app.tenant_schedules.set("stored", "command", cron="@daily", payload={"days": 2})
+        sandbox.run_for("1d")
+    assert sorted(calls, key=str) == [{"days": 1}, {"days": 2}, {"due": "2027-01-01T00:00Z"}]

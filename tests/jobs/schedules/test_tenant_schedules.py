@@ -366,6 +366,28 @@ def test_check_does_not_advise_cancelling_the_jobs_of_an_application_that_shares
     assert ["redrive cancel" in text for text in advice] == [False, True]
 
 
+def test_stored_payload_stops_a_schedule_once_its_handler_is_sensitive(shop: Shop, url: str) -> None:
+    schedules = shop.app.tenant_schedules
+    for tenant, payload in (("acme", {"token": "plain"}), ("paused", {"token": "plain"}), ("globex", None)):
+        schedules.set("digest", "report", tenant=tenant, every="1h", payload=payload)
+    schedules.pause("digest", tenant="paused", reason="unpaid")
+
+    def warnings() -> list[str]:
+        checks = json.loads(run("check", "-o", "json", "--ledger", url, "--environment", "test").out)["checks"]
+        return [check["value"].rpartition(" ")[2] for check in checks if "unencrypted" in check["value"]]
+
+    with Redrive(url, environment="test", clock=lambda: shop.now, secret_keys=["k" * 32]) as deployed:
+        tenants = []
+        deployed.handler("report", sensitive=True)(lambda ctx, payload: tenants.append(ctx.tenant))
+        shop.now += HOUR
+        deployed.run(burst=True)
+        assert (tenants, warnings()) == (["globex"], ["2"])
+        assert "sensitive" in schedules.get("digest", tenant="acme").error
+        deployed.tenant_schedules.set("digest", "report", tenant="acme", every="1h")
+        deployed.run(burst=True)
+        assert (tenants, warnings()) == (["globex", "acme"], ["1"])
+
+
 def test_manual_run_happens_once_and_leaves_the_timing_and_the_pause(shop: Shop) -> None:
     schedules, start = shop.app.tenant_schedules, datetime.fromtimestamp(START // SECOND, UTC)
     next_at = schedules.set("digest", "report", tenant="acme", every="1h", payload={"days": 7}).next_at

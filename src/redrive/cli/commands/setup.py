@@ -36,6 +36,7 @@ lazy from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_
 lazy from redrive.config.starter import STARTER_RETENTION, has_config_file, write_starter
 lazy from redrive.health.missing_handlers import check_handlers
 lazy from redrive.health.pools import check_pools
+lazy from redrive.health.sensitive_schedules import check_sensitive_schedules
 lazy from redrive.health.storage import check_storage, read_retention
 lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 lazy from redrive.ledger.sqlite.connect import wal_defect
@@ -340,6 +341,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int:
             findings += [*check_templates(session), *check_overrides(session)]
             findings += check_limits(session)
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
+            findings += check_sensitive_schedules(app.ledger)
     findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))

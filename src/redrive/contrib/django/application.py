@@ -18,7 +18,7 @@ from redrive.app import Redrive
 from redrive.config.database_urls import sqlite_url
 from redrive.contrib.django.conf import Config, check_keys, read_config, refuse_partial_settings
 from redrive.contrib.django.databases import (
-    is_in_atomic_block,
+    is_in_transaction,
     is_testing,
     ledger_url,
     locate_database,
@@ -28,14 +28,16 @@ from redrive.contrib.django.databases import (
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
-from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, ConfigError, RedriveError
+from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, ConfigError, InvalidInput, RedriveError
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.jobs.producer.results import Job
 from redrive.jobs.results import Results
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
+from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.times import time_zone
 from redrive.process.argument_types import parameter_names
+from redrive.process.running_job import running_job
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.contrib.django.test_transaction import SavepointMirror
 
@@ -192,9 +194,34 @@ class DjangoRedrive(Redrive):
         """Return Django's connection if it is in an ``atomic()`` block on the ledger's database, otherwise None."""
         if self.savepoint_mirror is not None:
             return self.savepoint_mirror.transaction_of(self.connection)
-        connection, url = self.connection, self.url
-        is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
-        return connection if is_shared and connection.in_atomic_block else None
+        return self.connection if self._shares_database() and self.connection.in_atomic_block else None
+
+    def _shares_database(self) -> bool:
+        url = self.url  # first, because this updates the shared URL
+        return self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
+
+    def _is_autocommit_off(self) -> bool:
+        """Return whether the caller commits by hand on the ledger's database, outside any ``atomic()`` block."""
+        connection = self.connection
+        if connection.in_atomic_block or not self._shares_database():
+            return False
+        if connection.connection is not None:
+            return not connection.autocommit
+        # The application's first query would begin a transaction. The CLI and the API server make no such query.
+        return not connection.settings_dict["AUTOCOMMIT"] and (self._path == "library" or running_job() is not None)
+
+    def _has_transaction(self) -> bool:
+        return self._is_autocommit_off() or self.current_transaction() is not None
+
+    def _transaction_to_join(self) -> Any:
+        # Joining would lose a write that follows the caller's last commit, and not joining would outlast a rollback.
+        if self._is_autocommit_off():
+            raise InvalidInput(
+                f"autocommit is off in DATABASES[{self.config.database!r}], and this call is outside atomic()",
+                param="connection",
+                hint="to join your transaction, make the call inside transaction.atomic(), and commit afterwards",
+            )
+        return self.current_transaction()
 
     def enqueue_many(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
@@ -221,18 +248,20 @@ class DjangoRedrive(Redrive):
 
     def _submit[T](self, order: WriteRequest[T], connection: Any) -> T:
         """Write jobs or events, in Django's current transaction unless the caller passed a connection."""
-        if connection is None and (connection := self.current_transaction()) is not None and order.path == self._path:
-            order = replace(order, path=self._path_of(connection))
+        if connection is None:
+            connection = self.current_transaction() if order.path == ENGINES_PATH else self._transaction_to_join()
+            if connection is not None and order.path == self._path:
+                order = replace(order, path=self._path_of(connection))
         return super()._submit(order, connection)
 
     async def _submit_async[T](self, order: WriteRequest[T], connection: Any) -> T:
         # Async code is in a transaction if a sync caller opened one around async_to_sync().
-        if connection is None and await sync_to_async(self.current_transaction)() is not None:
+        if connection is None and await sync_to_async(self._has_transaction)():
             return await sync_to_async(self._submit)(order, None)
         return await super()._submit_async(order, connection)
 
     async def _call_in_thread[T](self, function: Callable[..., T], *args: Any) -> T:
-        if await sync_to_async(self.current_transaction)() is None:
+        if not await sync_to_async(self._has_transaction)():
             return await super()._call_in_thread(function, *args)
         return await sync_to_async(function)(*args)
 
@@ -286,4 +315,4 @@ class _UnconfiguredRedrive(DjangoRedrive):
 
 
 app: Final[DjangoRedrive] = _UnconfiguredRedrive()
-watch_transactions(is_in_atomic_block)
+watch_transactions(is_in_transaction)

@@ -70,10 +70,16 @@ def _delete(path: Path) -> None:
         file.unlink(missing_ok=True)
 
 
-def is_in_atomic_block() -> bool:
-    """Return whether the caller is in a transaction of any database, other than the one in which ``TestCase`` runs."""
-    open_blocks = (block for database in connections.all(initialized_only=True) for block in database.atomic_blocks)
-    return any(not block._from_testcase for block in open_blocks)
+def is_in_transaction() -> bool:
+    """Return whether the caller has begun a transaction in any database, other than the one of a ``TestCase``."""
+    return any(map(_has_begun_transaction, connections.all(initialized_only=True)))
+
+
+def _has_begun_transaction(database: Any) -> bool:
+    if database.in_atomic_block:
+        return any(not block._from_testcase for block in database.atomic_blocks)
+    # Only set_autocommit(False) counts. With the setting, a management call could be made nowhere.
+    return database.connection is not None and not database.autocommit and bool(database.settings_dict["AUTOCOMMIT"])
 
 
 def without_atomic_requests(view: Callable[..., Any]) -> Any:

@@ -383,7 +383,7 @@ class BatchDraft:
 
     def _transaction(self) -> Any:
         """Return the connection of the caller's transaction, or None."""
-        return self._producer.current_transaction() if self._connection is None else self._connection
+        return self._producer._transaction_to_join() if self._connection is None else self._connection
 
     def _as_one_request(self, operation: Operation[int], connection: Any) -> BatchRequest | None:
         """Return the request that has the operation's effect, or None if the operation itself must run."""

@@ -303,18 +303,20 @@ def prepare_scheduled_job(
     handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int
 ) -> NewDelivery:
     """Build the delivery for a scheduled run."""
-    spec = with_schedule_lock(scheduled_spec(schedule, due), schedule)
-    return prepare_job(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
+    handler = handlers.get(schedule.handler)
+    spec = with_schedule_lock(scheduled_spec(schedule, due, handler), schedule)
+    return prepare_job(spec, handler, False, max_payload_bytes, lambda: due)
 
 
-def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
+def scheduled_spec(schedule: Schedule, due: int, handler: JobHandler | None) -> JobSpec:
     """Describe the job for a scheduled run, keyed by the schedule's name and nominal due time.
 
     A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
     cover the whole sweep, and the ledger can tell whether it is still running.
     """
     at = format_due_time(due)
-    payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
+    omits_due = handler is not None and handler.omits_due
+    payload, key = {**schedule.payload, **({} if omits_due else {"due": at})}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
     destination = policy if isinstance(policy, str) else ""
     expires = OMITTED if schedule.expires_us is None else timedelta(microseconds=schedule.expires_us)

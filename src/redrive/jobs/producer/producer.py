@@ -22,7 +22,7 @@ from redrive.domain.payload_size import LARGEST_PAYLOAD, MAX_PAYLOAD_LIMIT, Size
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.sensitive import is_encrypted, original_type
 from redrive.domain.values import check_label, check_slug
-from redrive.errors import ConfigError, Conflict, RedriveError
+from redrive.errors import ConfigError, Conflict, NotFound, RedriveError
 from redrive.jobs.producer.hooks import Hooks
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec, prepare_job, with_parent_tenant
 from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
@@ -45,7 +45,7 @@ from redrive.worker.jobs import JobHandler, check_callback
 from redrive.worker.middleware import Chain
 from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.access.dry_run import DryRunLedger
-lazy from redrive.jobs.results import read_state
+lazy from redrive.jobs.results import read_state, require_job
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.webhooks.catalog import FanOut
 lazy from redrive.webhooks.payload_cipher import PayloadCipher
@@ -440,6 +440,16 @@ class Producer(SubmitMixin):
         """Return a job's current state, as the framework's open transaction sees it. Raises :class:`NotFound`."""
         return self.ledger.lookup_sync(partial(read_state, delivery_id), self.current_transaction())
 
+    def _require_job(self, delivery_id: str, handler: str, tenant: str | None) -> None:
+        """Raise :class:`NotFound` unless a job has this handler and, if one is given, this tenant."""
+        query = partial(require_job, delivery_id, handler, tenant)
+        try:
+            self.ledger.lookup_sync(query)  # on SQLite, a read in the caller's transaction would block the workers
+        except NotFound:
+            if (connection := self.current_transaction()) is None:
+                raise
+            self.ledger.lookup_sync(query, connection)  # the job may not be committed yet
+
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         request = self._prepare_jobs(specs, allow_unknown, connection)
         self._check_webhook_targets(webhook_targets(request.items))
@@ -659,6 +669,10 @@ class Producer(SubmitMixin):
     def current_transaction(self) -> Any:
         """Return the connection whose transaction writes join by default. Only Django's application has one."""
         return None
+
+    def _transaction_to_join(self) -> Any:
+        """Return :meth:`current_transaction` for a write. Raises if the write could not follow the caller's commit."""
+        return self.current_transaction()
 
     async def _call_in_thread[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call a blocking function in a thread that can see :meth:`current_transaction`."""

@@ -9,7 +9,7 @@ from typing import Any, Final, cast
 from redrive.access import lookup
 from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import DEFAULT_TENANT, Role
-from redrive.domain.handlers import SWEEPS, WEBHOOK
+from redrive.domain.handlers import SWEEPS, WEBHOOK, handler_name_of
 from redrive.domain.payload import canonical_json
 from redrive.domain.payload_size import SizeLimit
 from redrive.domain.schedule import (
@@ -174,7 +174,7 @@ class TenantSchedules:
         """
         owner = _owner(actor, tenant)
         if hasattr(handler, "name"):
-            raise InvalidInput("handler must be a name", param="handler", hint="for a task, pass task.name")
+            raise InvalidInput("handler must be a name", param="handler", hint=f"pass {handler_name_of(handler)!r}")
         if handler is None and event_type is None:
             raise InvalidInput("a schedule requires either handler or event_type", param="handler")
         if handler in (*SWEEPS, WEBHOOK):

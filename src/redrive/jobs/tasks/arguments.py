@@ -18,6 +18,7 @@ from redrive.jobs.tasks.decorators import accepts, may_inject
 from redrive.jobs.tasks.scalar_codec import ScalarCodec, create_codec, preload_codec
 from redrive.process.argument_types import read_signature
 from redrive.worker.context import Context
+from redrive.worker.jobs import TaskParameters
 
 if TYPE_CHECKING:
     from redrive.jobs.tasks.codec import Codec
@@ -44,7 +45,6 @@ class Arguments:
     def __init__(self, function: Callable[..., Any]) -> None:
         """Inspect a task function's signature, to convert its arguments to and from a JSON payload."""
         self._function = function
-        self._namespace = getattr(inspect.unwrap(function), "__globals__", {})
         self._may_inject = may_inject(function)
         signature = read_signature(function)
         parameters = list(signature.parameters.values())
@@ -68,19 +68,9 @@ class Arguments:
         with contextlib.suppress(*UNRESOLVED_ERRORS):  # forward references are resolved on first use
             self._codecs = self._build_codecs(injected_if=(ConfigError,))
 
-    def resolve(self, annotation: Any) -> Any:
-        """Evaluate an annotation in the function's module. Raises one of ``UNRESOLVED_ERRORS`` for a missing type."""
-        if annotation is Parameter.empty:
-            return Any
-        names = {type_param.__name__: type_param for type_param in getattr(self._function, "__type_params__", ())}
-        if "Context" not in self._namespace:  # imported only for type checking
-            names["Context"] = Context
-        holder = SimpleNamespace(__annotations__={"value": annotation})
-        return typing.get_type_hints(holder, self._namespace, names, include_extras=True)["value"]
-
     def return_type(self) -> Any:
         """Resolve the function's return annotation."""
-        return self.resolve(self.signature.return_annotation)
+        return _resolve(self._function, self.signature.return_annotation)
 
     @cached_property
     def has_secrets(self) -> bool:
@@ -176,21 +166,29 @@ class Arguments:
         }
         return self.load({name: stored for name, stored in declared.items() if name not in given}, given)
 
+    def collects(self, name: str) -> bool:
+        """Return whether an argument with this name would go to ``**kwargs``."""
+        return _KWARGS in self._parameters and name not in self._parameters
+
+    def may_have(self, name: str) -> bool:
+        """Return whether a job of this task can have an argument with this name."""
+        return _KWARGS in self._parameters or name in self._parameters
+
     def defaults(self) -> dict[str, Any]:
         """Return the values of the arguments that a call may omit."""
         return {name: p.default for name, p in self._parameters.items() if p.default is not Parameter.empty}
 
-    def missing_from(self, failed: Arguments) -> list[str]:
+    def missing_from(self, failed: TaskParameters) -> list[str]:
         """Return the arguments that this failure callback requires, and that no job of the ``failed`` task has."""
-        if self._may_inject or _KWARGS in failed._parameters:
+        if self._may_inject:
             return []
         with contextlib.suppress(*UNRESOLVED_ERRORS):  # checked again when a worker starts
-            return sorted(self._required - failed._parameters.keys() - self._failure_parameters())
+            return sorted(name for name in self._required - self._failure_parameters() if not failed.may_have(name))
         return []
 
     def _failure_parameters(self) -> set[str]:
         stored = (name for name in self._parameters if name in self._codecs) if self._may_inject else self._parameters
-        return {name for name in stored if self.resolve(self._parameters[name].annotation) in (Failure, Failure | None)}
+        return {name for name in stored if is_failure_parameter(self._function, self._parameters[name])}
 
     def _call_with_gaps(self, values: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
         """Build a call that leaves out the omitted arguments, so that a decorator can supply them."""
@@ -256,7 +254,7 @@ class Arguments:
         return codecs
 
     def _stored_type(self, parameter: Parameter) -> Any:
-        annotation = self.resolve(parameter.annotation)
+        annotation = _resolve(self._function, parameter.annotation)
         if parameter.kind is Parameter.VAR_POSITIONAL:
             return GenericAlias(list, (annotation,))
         if parameter.kind is Parameter.VAR_KEYWORD:
@@ -273,7 +271,7 @@ class Arguments:
                     hint="a task cannot be a method; to receive the job's context, declare ctx: redrive.Context",
                 )
             with contextlib.suppress(*UNRESOLVED_ERRORS):
-                if (annotation := self.resolve(parameter.annotation)) in (Context, Context | None):
+                if (annotation := _resolve(self._function, parameter.annotation)) in (Context, Context | None):
                     if position > 0 or parameter.kind not in _POSITIONAL:
                         raise ConfigError(
                             f"{parameter.name!r} must be the first positional parameter of {self._function.__name__}()",
@@ -281,6 +279,23 @@ class Arguments:
                         )
                     context_annotation = annotation
         return context_annotation
+
+
+def _resolve(function: Callable[..., Any], annotation: Any) -> Any:
+    """Evaluate an annotation in a function's module. Raises one of ``UNRESOLVED_ERRORS`` for a missing type."""
+    if annotation is Parameter.empty:
+        return Any
+    namespace = getattr(inspect.unwrap(function), "__globals__", {})
+    names = {type_param.__name__: type_param for type_param in getattr(function, "__type_params__", ())}
+    if "Context" not in namespace:  # imported only for type checking
+        names["Context"] = Context
+    holder = SimpleNamespace(__annotations__={"value": annotation})
+    return typing.get_type_hints(holder, namespace, names, include_extras=True)["value"]
+
+
+def is_failure_parameter(function: Callable[..., Any], parameter: Parameter) -> bool:
+    """Return whether a parameter is annotated :class:`Failure`. Raises one of ``UNRESOLVED_ERRORS``."""
+    return _resolve(function, parameter.annotation) in (Failure, Failure | None)
 
 
 def split_tags(payload: dict[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:

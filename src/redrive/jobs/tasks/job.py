@@ -85,6 +85,13 @@ class TaskJob[R](Job):
 
     _returns: ReturnValue
     _app: Producer
+    _check: Callable[[], None] | None
+    """For an ID that the caller gave, raises :class:`NotFound` unless the job has the expected task and tenant."""
+
+    def _checked_id(self) -> str:
+        if self._check is not None:
+            self._check()
+        return self.delivery_id
 
     def cancel(self, *, reason: str = "cancelled by the application") -> bool:
         """Cancel the job, or close its dead letter. If it was corrected or replaced, cancel its successor.
@@ -101,7 +108,7 @@ class TaskJob[R](Job):
             Conflict: The job has already succeeded or been cancelled.
             NotFound: The job is not committed yet, or was deleted by ledger retention.
         """
-        return self._app._cancel_job(self.delivery_id, reason)
+        return self._app._cancel_job(self._checked_id(), reason)
 
     @overload
     def result[T](self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
@@ -120,7 +127,7 @@ class TaskJob[R](Job):
             ResultUnavailable: The return value was not stored, or no longer matches the annotation.
             NotFound: The job is not committed yet, or was deleted by ledger retention.
         """
-        return self._returns.load(self._returns.results.wait(self.delivery_id, timeout))
+        return self._returns.load(self._returns.results.wait(self._checked_id(), timeout))
 
     @overload
     async def result_async[T](self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
@@ -128,11 +135,20 @@ class TaskJob[R](Job):
     async def result_async(self, timeout: float | timedelta | str | None = None) -> R: ...
     async def result_async(self, timeout: float | timedelta | str | None = None) -> Any:
         """Wait for the result without blocking the event loop. See :meth:`result`."""
+        if self._check is not None:
+            await self._app._call_in_thread(self._check)
         return self._returns.load(await self._returns.results.wait_async(self.delivery_id, timeout))
 
 
-def task_job(job: Job, returns: ReturnValue, app: Producer) -> TaskJob[Any]:
+def task_job(job: Job, returns: ReturnValue, app: Producer, check: Callable[[], None] | None = None) -> TaskJob[Any]:
     """Return a copy of ``job`` that can wait for its result, and that ``app`` can cancel."""
     typed_job: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
-    vars(typed_job).update(_returns=returns, _app=app)  # not fields, so that dataclasses.asdict() stays serializable
-    return with_state_reader([typed_job], app._read_state)[0]
+    # These are not fields, so that dataclasses.asdict() stays serializable.
+    vars(typed_job).update(_returns=returns, _app=app, _check=check)
+
+    def read_state(delivery_id: str) -> str:
+        if check is not None:
+            check()
+        return app._read_state(delivery_id)
+
+    return with_state_reader([typed_job], read_state)[0]

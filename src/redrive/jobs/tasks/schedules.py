@@ -14,7 +14,7 @@ def check_scheduled(task: Task[..., Any], payload: Mapping[str, Any], handler_op
     if handler_options:
         raise ConfigError(f"pass {', '.join(handler_options)} to @app.task instead of @app.schedule")
     try:
-        task._arguments.load({**payload, "due": _SAMPLE_DUE})
+        task._arguments.load({**payload} if task._arguments.collects("due") else {**payload, "due": _SAMPLE_DUE})
     except PayloadInvalid as exc:
         raise ConfigError(f"the schedule cannot call task {task.name}: {exc.message}", param="payload") from None
     except ConfigError:

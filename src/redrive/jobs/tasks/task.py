@@ -6,8 +6,10 @@ import functools
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, Self, Unpack, cast
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid
 from redrive.jobs.producer.job_spec import EnqueueOptions, JobSpec
 from redrive.jobs.producer.producer import Producer
@@ -115,8 +117,14 @@ class Task[**P, R]:
         return task_job(job, self._returns, self._app)
 
     def job(self, delivery_id: str) -> TaskJob[R]:
-        """Refer to an earlier job of this task by its delivery ID. Does not query the ledger."""
-        return task_job(Job(delivery_id, created=False), self._returns, self._app)
+        """Refer to an earlier job of this task by its delivery ID. Does not query the ledger.
+
+        The job of another task counts as missing. If :meth:`using` sets a ``tenant``, so does another tenant's job.
+        """
+        named = self._options.get("tenant", DEFAULT_TENANT)
+        tenant = None if named is DEFAULT_TENANT else check_label(tenant_name(named), "tenant")
+        check = functools.partial(self._app._require_job, delivery_id, self.name, tenant)
+        return task_job(Job(delivery_id, created=False), self._returns, self._app, check)
 
     def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
         """Describe a job for :meth:`Redrive.enqueue_many`. Takes the same arguments as :meth:`enqueue`."""

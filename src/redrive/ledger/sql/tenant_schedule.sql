@@ -47,6 +47,11 @@ SELECT h.handler, (SELECT s.check_at FROM {schema}.tenant_schedule s
                    WHERE s.handler = h.handler AND s.check_at IS NOT NULL ORDER BY s.check_at LIMIT 1)
 FROM handlers h WHERE h.handler IS NOT NULL
 
+-- name: tenant_schedule_unencrypted
+-- Each sensitive handler that has schedules with a payload, and their number.
+SELECT h.handler, count(*) FROM {schema}.handler h JOIN {schema}.tenant_schedule s ON s.handler = h.handler
+WHERE h.is_sensitive = 1 AND s.payload <> '{}' GROUP BY h.handler ORDER BY h.handler
+
 -- name: tenant_schedule_paused
 -- Count a tenant's paused schedules. $1 tenant
 SELECT count(*) FROM {schema}.tenant_schedule WHERE tenant = $1::text AND paused_at IS NOT NULL

@@ -106,6 +106,11 @@ def check_times(tx: Tx) -> dict[str, int | None]:
     return dict(tx.rows(sql("tenant_schedule_handlers")))
 
 
+def count_unencrypted(tx: Tx) -> dict[str, int]:
+    """Map each sensitive handler to the number of its schedules that store a payload, if there are any."""
+    return dict(tx.rows(sql("tenant_schedule_unencrypted")))
+
+
 def next_wakeup_at(tx: Tx, handlers: Container[str] | None = None) -> int | None:
     """Return when a worker is next needed for the schedules of ``handlers``, for starting workers on demand.
 

@@ -4,16 +4,19 @@
 
 import io
 import json
+from unittest.mock import patch
 
 from asgiref.sync import async_to_sync
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
 from django.db import connection, transaction
 from django.test import SimpleTestCase, TestCase, TransactionTestCase
+from shop.background import echo
 from shop.tasks.groups import create_group
 
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
+from redrive.errors import InvalidInput
 from redrive.ledger.tables.location import require_original
 
 
@@ -59,6 +62,43 @@ class Committed(TransactionTestCase):
             assert len(box.deliveries()) == 6
             box.drain()
         assert {group.name for group in Group.objects.all()} == {"kept", "kept async", "autocommit", "autocommit async"}
+
+    def test_manual_transaction_refuses_writes_that_would_outlast_its_rollback(self):
+        writes = (
+            lambda: create_group.enqueue("undone"),
+            lambda: echo.enqueue("undone"),
+            lambda: async_to_sync(create_group.enqueue_async)("undone"),
+            lambda: app.batch([create_group.spec("undone")]),
+            lambda: async_to_sync(app.batch_async)([create_group.spec("undone")]),
+            lambda: app.publish("group.created", {}, event_id=1),
+            lambda: app.pause(handler=create_group, as_is=True, reason="undone"),
+        )
+        with DjangoSandbox() as box:
+            earlier = create_group.enqueue("earlier")
+            transaction.set_autocommit(False)
+            try:
+                for write in writes:
+                    self.assertRaises(InvalidInput, write)
+                assert earlier.state == "waiting"
+                for name, end in (("undone", transaction.rollback), ("kept", transaction.commit)):
+                    Group.objects.create(name=f"{name} row")
+                    with transaction.atomic():
+                        create_group.enqueue(name)
+                    create_group.using(connection=connection).enqueue(f"{name} explicit")
+                    end()
+            finally:
+                transaction.set_autocommit(True)
+            box.drain()
+        assert {group.name for group in Group.objects.all()} == {"earlier", "kept row", "kept", "kept explicit"}
+
+    def test_autocommit_setting_refuses_an_enqueue_before_the_first_query(self):
+        connection.close()
+        with patch.dict(connection.settings_dict, AUTOCOMMIT=False):
+            self.assertRaises(InvalidInput, create_group.enqueue, "staff")
+
+    def test_task_finds_its_uncommitted_job(self):
+        with DjangoSandbox(), transaction.atomic():
+            assert create_group.job(create_group.enqueue("staff").id).state == "waiting"
 
 
 class WithSerializedRollback(TransactionTestCase):

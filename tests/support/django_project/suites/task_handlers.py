@@ -11,6 +11,7 @@ from django.conf import settings
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import default_task_backend, signals
+from django.tasks import task as django_task
 from django.test import TransactionTestCase, override_settings
 from shop.background import calls, create_group, echo, flaky, hang, urgent
 from vendored import outages, purge, reindex
@@ -31,6 +32,16 @@ from redrive.runtime.deployment import forget_application
 from redrive.worker import pool_routes
 
 QUEUE = Gate(GateKind.HANDLER, "django.default")
+
+
+@django_task
+def send_mail(email_id, lang="en", copies=1):
+    raise KeyError
+
+
+@django_task(takes_context=True)
+def mark_unsent(context, email_id, lang, failure: Failure):
+    calls.append((email_id, lang, failure.task))
 
 
 def with_task_options(task_options):
@@ -67,6 +78,27 @@ class JobOptions(SandboxCase):
             flaky.enqueue(3)
             self.run_due()
         assert calls == [(3, {"failures": 3})]
+
+    def test_django_callback_gets_the_failure_and_the_arguments_that_it_declares(self):
+        @app.task(name="typed_mail", max_attempts=1, on_failure=mark_unsent)
+        def typed_mail(email_id: int, lang: str = "de", copies: int = 1) -> None:
+            raise KeyError
+
+        self.addCleanup(app.remove_handler, "typed_mail")
+        with with_task_options({send_mail.module_path: {"on_failure": mark_unsent.module_path}}):
+            send_mail.enqueue(1, copies=2)
+            typed_mail.enqueue(2, copies=2)
+            self.run_due()
+        assert sorted(calls) == [(1, "en", send_mail.module_path), (2, "de", "typed_mail")]
+
+    def test_worker_refuses_a_callback_that_needs_an_argument_which_a_django_task_lacks(self):
+        app.task(name="typed_cleanup")(lambda email_id: None)
+        self.addCleanup(app.remove_handler, "typed_cleanup")
+        for callback in (mark_unsent.module_path, "typed_cleanup"):
+            with with_task_options({echo.module_path: {"on_failure": callback}}):
+                echo.enqueue()
+                self.assertRaisesMessage(ConfigError, "requires email_id", self.run_due)
+        echo.enqueue()  # restores the handlers
 
     def test_one_task_can_be_sensitive_and_another_can_expire(self):
         app.configure_webhooks(secret_keys="k" * 32)

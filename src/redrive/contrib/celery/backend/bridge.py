@@ -83,7 +83,10 @@ class CeleryBridge:
         if (attempt := closing_attempt()) is not None:
             attempt.writes.append(write)
             return
-        connection = self.app.current_transaction() if joins_caller or not is_postgres(self.app.url) else None
+        if joins_caller:
+            connection = self.app._transaction_to_join()
+        else:
+            connection = None if is_postgres(self.app.url) else self.app.current_transaction()
         if connection is None:
             self.app.ledger.transact_sync(lambda tx, now: apply_writes(tx, now, [write]))
         else:

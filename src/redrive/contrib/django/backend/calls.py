@@ -20,11 +20,6 @@ DECLARED: Final[dict[str, Task]] = {}
 """The tasks that this process has declared for a redrive backend, by module path."""
 
 
-def with_alias(name: str, alias: str) -> str:
-    """Return the handler name for a task's path or a queue, in the backend with this alias."""
-    return name if alias == "default" else f"{name}:{alias}"
-
-
 def plain(value: object, limit: SizeLimit) -> Any:
     """Convert a value to JSON types by Django's rules. Dictionary keys become strings, as in a ``JSONField``."""
     if value is None:

@@ -15,7 +15,8 @@ from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signal
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import StoredCall, plain, with_alias
+from redrive.contrib.django.backend.calls import StoredCall, plain
+from redrive.contrib.django.backend.parameters import DjangoParameters
 from redrive.contrib.django.backend.results import (
     read_running_history,
     result_from_lease,
@@ -23,6 +24,7 @@ from redrive.contrib.django.backend.results import (
     unavailable,
     with_value,
 )
+from redrive.domain.handlers import with_alias
 from redrive.domain.outcome import Category
 from redrive.domain.payload_size import LARGEST_PAYLOAD
 from redrive.domain.pools import is_django_queue
@@ -57,12 +59,13 @@ class QueueHandler:
     def __call__(self, context: Context, payload: object) -> object:
         """Run a Django task and send its signals. A return after the timeout is not signalled as a success."""
         deadline = time.monotonic() + (AppInternals(app).job_handlers[context.handler].timeout_s or math.inf)
+        payload, given = self._select_arguments(context, payload)
         result = self._load_task(context, payload)
         if inspect.iscoroutinefunction(result.task.func):
-            return self._finish_async(context, result, self._call_async(result), deadline)
+            return self._finish_async(context, result, self._call_async(result, given), deadline)
         self._signal_start(result)
         try:
-            value = _call(result)
+            value = _call(result, given)
         except NoOpInCalledTask:
             raise
         except NoOp:
@@ -84,9 +87,13 @@ class QueueHandler:
     def _parse(self, payload: object) -> StoredCall:
         return StoredCall.parse(payload)
 
-    async def _call_async(self, result: TaskResult) -> object:
+    def _select_arguments(self, context: Context, payload: object) -> tuple[object, dict[str, Any]]:
+        """Return the payload that describes the call, and the keyword arguments that no payload can have."""
+        return payload, {}
+
+    async def _call_async(self, result: TaskResult, given: Mapping[str, Any]) -> object:
         await sync_to_async(self._signal_start)(result)  # in the thread that runs the task's queries
-        return await _call(result)
+        return await _call(result, given)
 
     async def _finish_async(
         self, context: Context, result: TaskResult, awaitable: Awaitable[object], deadline: float
@@ -165,6 +172,13 @@ class TaskHandler(QueueHandler):
     def _parse(self, payload: object) -> StoredCall:
         return StoredCall.parse_for(self.task, payload)
 
+    def _select_arguments(self, context: Context, payload: object) -> tuple[object, dict[str, Any]]:
+        if (failure := context._failure) is None:
+            return payload, {}
+        failed = getattr(AppInternals(app).job_handlers.get(failure.task), "arguments", None)
+        stored, given = DjangoParameters(self.task).select(failure, {} if failed is None else failed.defaults())
+        return StoredCall(self.task.module_path, kwargs=stored, priority=self.task.priority).as_payload(), given
+
 
 def _leave_to_other_application(context: Context, call: StoredCall, alias: str) -> None:
     """Snooze a queue's job if it is another application's. Once that application is forgotten, any may run it."""
@@ -180,6 +194,6 @@ def _leave_to_other_application(context: Context, call: StoredCall, alias: str) 
         leave_to(lambda other: other.owns_any([task_handler]))
 
 
-def _call(result: TaskResult) -> Any:
+def _call(result: TaskResult, given: Mapping[str, Any]) -> Any:
     context_args = [TaskContext(task_result=result)] if result.task.takes_context else []
-    return result.task.func(*context_args, *result.args, **result.kwargs)
+    return result.task.func(*context_args, *result.args, **result.kwargs, **given)

@@ -18,10 +18,12 @@ from django.core.exceptions import ImproperlyConfigured
 from django.tasks import Task
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import StoredCall, plain, with_alias
+from redrive.contrib.django.backend.calls import StoredCall, plain
 from redrive.contrib.django.backend.execution import QueueHandler, TaskHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
+from redrive.contrib.django.backend.parameters import DjangoParameters
 from redrive.contrib.django.conf import check_keys
+from redrive.domain.handlers import with_alias
 from redrive.domain.policy import Policy, given_fields
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME, is_django_queue
 from redrive.domain.values import check_slug
@@ -199,8 +201,10 @@ def _register_task(backend: BackendSettings, task: Task) -> None:
                 pool=usual_queue if task.backend == backend.alias and usual_queue in queues else None,
                 priority=priority_level(task.priority),
             )
-            AppInternals(app).job_handlers[name].django_queues = queues
-            AppInternals(app).job_handlers[name].check_arguments = partial(StoredCall.check_for, task)
+            job = AppInternals(app).job_handlers[name]
+            job.django_queues = queues
+            job.arguments = DjangoParameters(task)
+            job.check_arguments = partial(StoredCall.check_for, task)
 
 
 def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
