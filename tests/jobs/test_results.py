@@ -28,6 +28,7 @@ from redrive.domain.outcome import DELIVERED
 from redrive.domain.ports import LaneDemand
 from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Forbidden, InvalidInput, JobCancelled, JobFailed, NotFound, ResultTimeout, ResultUnavailable
+from redrive.jobs.tasks.task import Task
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
 from redrive.testing import Sandbox
@@ -334,6 +335,7 @@ def test_task_result_is_deserialized_to_its_annotated_return_type() -> None:
         assert assert_type(job.result(timeout=DEADLINE_S), Receipt) == expected
         assert asyncio.run(charge.job(job.delivery_id).result_async()) == expected
         assert untyped.enqueue().result() == {"rows": 1}
-        for unavailable_job in (count.enqueue("many"), count.job(job.delivery_id), unstored.enqueue()):
+        earlier_release = Task(app, "charge", count.function, lambda: app.results)  # with another return type
+        for unavailable_job in (count.enqueue("many"), earlier_release.job(job.delivery_id), unstored.enqueue()):
             with pytest.raises(ResultUnavailable):
                 unavailable_job.result()

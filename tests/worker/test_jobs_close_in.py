@@ -180,9 +180,9 @@ def test_job_is_dead_lettered_if_the_handler_returns_without_committing_its_comp
 
         enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert attempt_outcomes(app, enqueued.delivery_id) == [("permanent", "handler_error")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("retryable", "handler_error")]
         assert "complete_in" in attempts(app, enqueued.delivery_id)[0].message
-        assert app.preview_recovery(handler="job").replay.left_out == {"in_doubt": 1}
+        assert app.preview_recovery(handler="job", include_retryable=True).replay.left_out == {"in_doubt": 1}
         assert effects(app) == [1]
         assert_verified(app)
 

@@ -23,11 +23,12 @@ from redrive.errors import ConfigError, PayloadInvalid, TransactionTooLong
 HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 NEVER_COMMITTED: Final = Outcome(
-    OutcomeKind.PERMANENT,
+    OutcomeKind.RETRYABLE,
     Category.HANDLER_ERROR,
+    flags=Flag.FINAL,
     message="the handler called complete_in, and returned without committing that transaction",
 )
-"""Not retried, because the handler may have committed its work before the call. Its category leaves that in doubt."""
+"""Neither retried nor replayed without a check, because the handler may have committed its work before the call."""
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
 NOT_RETRIED: Final = Permanent(Category.HANDLER_ERROR)

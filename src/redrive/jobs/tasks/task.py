@@ -17,6 +17,7 @@ from redrive.jobs.producer.results import Job
 from redrive.jobs.tasks.arguments import Arguments
 from redrive.jobs.tasks.job import ReturnValue, TaskJob, task_job
 from redrive.jobs.tasks.options import check_options
+from redrive.process.argument_types import require_type
 from redrive.process.ownership import current_owner
 from redrive.worker.context import Context, direct_call
 from redrive.worker.error_details import InvalidArguments
@@ -121,6 +122,7 @@ class Task[**P, R]:
 
         The job of another task counts as missing. If :meth:`using` sets a ``tenant``, so does another tenant's job.
         """
+        require_type(delivery_id, str, "delivery_id")
         named = self._options.get("tenant", DEFAULT_TENANT)
         tenant = None if named is DEFAULT_TENANT else check_label(tenant_name(named), "tenant")
         check = functools.partial(self._app._require_job, delivery_id, self.name, tenant)
