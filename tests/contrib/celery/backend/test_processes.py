@@ -54,10 +54,10 @@ if __name__ != "<run_path>":
                  "worker_process_shutdown"):
         getattr(signals, name).connect(lambda name=name, **_: record(name), weak=False)
 
-if options.get("has_broken_template"):
+if options.get("has_broken_template") and __name__ != "<run_path>":
     signals.worker_init.connect(lambda **_: os._exit(9), weak=False)
 
-if options.get("has_slow_template"):
+if options.get("has_slow_template") and __name__ != "<run_path>":
     from redrive.runtime import template_process
     template_process.START_TIMEOUT_S = 0
     signals.worker_init.connect(lambda **_: wait.run(), weak=False)
