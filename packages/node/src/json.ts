@@ -25,13 +25,13 @@ export function encodeJson(argument: unknown, name: string): string {
     if (length <= SMALL_JSON_LENGTH) {
       length += key.length + (typeof value === 'string' ? value.length : 1)
       if (length > SMALL_JSON_LENGTH && minJsonLength(argument, new Map(), 0) > MAX_JSON_LENGTH) {
-        throw new RangeError(`${name === 'payload' ? 'data' : name} is larger than 512 MiB as JSON. Send a reference to the data`)
+        throw new RangeError(`${name === 'event' ? 'data' : name} is larger than 512 MiB as JSON. Send a reference to the data`)
       }
     }
     const parent = paths.get(this)
     const path = parent ? parent + (Array.isArray(this) ? `[${key}]` : `.${key}`) : name
     const problem = findProblem(this[key], value, Array.isArray(this))
-    if (problem) throw new TypeError(`${path.replace(/^(items\[\d+\]\.)?payload/, '$1data')} is ${problem}`)
+    if (problem) throw new TypeError(`${path.replace(/^event\./, '').replace(/^(items\[\d+\]\.)?payload/, '$1data')} is ${problem}`)
     if (typeof value === 'object') paths.set(value, path)
     return typeof value === 'bigint' ? exactJson.rawJSON(String(value)) : value
   }

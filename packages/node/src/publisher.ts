@@ -100,22 +100,13 @@ export class PublishError extends Error {
 
 type PublishRow = (Publication | { decided: PublishError['code'] }) & { roomIn: number | null }
 
-const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i
-
-/** The types of the SQL arguments that are not text. */
-const SQL_TYPES: Record<string, string> = {
-  payload: 'json',
-  event_id: 'json',
-  key: 'json',
-  items: 'json',
-  delay: 'interval',
-  debounce: 'interval',
-  max_wait: 'interval',
-  at: 'timestamptz',
-  occurred_at: 'timestamptz',
-  version: 'integer',
-  priority: 'integer',
+/** The result of a ledger function, or its complaint about the input. `code` is an SQLSTATE. */
+interface Reply<Result> {
+  outcome: Result
+  error: { code: string; message: string } | null
 }
+
+const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i
 
 /** Publishes jobs or webhooks in the caller's transaction. `Events` maps event types to payloads. */
 export class Publisher<Events = Record<string, unknown>> {
@@ -132,17 +123,14 @@ export class Publisher<Events = Record<string, unknown>> {
     data: Events[Type],
     options: PublishOptions,
   ): Promise<Publication> {
-    const [publication] = await this.callPublish(db, 'try_publish', this.fields(type, data, options), [type])
+    const [publication] = await this.callPublish(db, `[${encodeJson(this.fields(type, data, options), 'event')}]`, [type])
     return publication
   }
 
   /** Publish events with one statement, and return their results in order. Throw a `PublishError` if any is not published. */
   async publishMany(db: Connection, events: readonly PublishItem<Events>[]): Promise<Publication[]> {
-    const items = events.map(({ type, data, ...options }) => {
-      const { body, ...fields } = this.fields(type, data, options)
-      return { ...fields, body: body && decodeText(body) }
-    })
-    return items.length ? this.callPublish(db, 'try_publish_many', { items }, events.map(({ type }) => type)) : []
+    const items = events.map(({ type, data, ...options }) => this.fields(type, data, options))
+    return items.length ? this.callPublish(db, encodeJson(items, 'items'), events.map(({ type }) => type)) : []
   }
 
   /**
@@ -150,11 +138,13 @@ export class Publisher<Events = Record<string, unknown>> {
    * except with `ifPending` or `debounce`.
    */
   async cancel(db: Connection, { tenant, key, reason }: CancelOptions): Promise<Cancellation> {
-    const { call, values } = this.functionCall('cancel', { tenant: requireTenant(tenant), key: requireKey(key), reason })
-    return (await queryRow(db, `SELECT * FROM ${call}`, values)) as Cancellation
+    const values = [encodeJson(requireTenant(tenant), 'tenant'), encodeJson(requireKey(key), 'key'), encodeJson(reason ?? null, 'reason')]
+    const { outcome, error } = await this.call<Cancellation>(db, 'node_cancel', values)
+    if (error) throw invalidInput(error.message, error.code)
+    return outcome
   }
 
-  /** Return the SQL arguments of one event. */
+  /** Return one event as an item of SQL's `publish_many`. The ledger checks the fields' types. */
   private fields(type: string, data: unknown, options: PublishOptions) {
     const {
       tenant, key, delay, at, ifPending, debounce, maxWait, priority, version, sequence, onDead, destination, channels, scope,
@@ -166,7 +156,7 @@ export class Publisher<Events = Record<string, unknown>> {
     const content = typeof data === 'string' && contentType && !JSON_TYPE.test(contentType) ? Buffer.from(data) : data
     return {
       event_type: type,
-      body: content instanceof Uint8Array ? content : undefined,
+      body: content instanceof Uint8Array ? Buffer.from(content).toString('base64') : undefined,
       payload: content instanceof Uint8Array ? undefined : (content ?? null),
       tenant: requireTenant(tenant),
       event_id: requireKey(key),
@@ -187,13 +177,9 @@ export class Publisher<Events = Record<string, unknown>> {
     }
   }
 
-  private async callPublish(db: Connection, name: string, args: object, types: string[]): Promise<[Publication, ...Publication[]]> {
-    const { call, values } = this.functionCall(name, args)
-    // warning() reads the events, which conflicts with other publishes at SERIALIZABLE.
-    const row = `json_build_object('eventId', event_id, 'decided', decided, 'deliveries', deliveries, 'roomIn', room_in,
-      'warning', CASE WHEN cardinality(deliveries) = 0 THEN ${this.schema}.warning(event_id) END)`
-    const statement = `SELECT json_agg(${row} ORDER BY ordinality) AS rows FROM ${call} WITH ORDINALITY`
-    const { rows } = (await queryRow(db, statement, values)) as { rows: PublishRow[] }
+  private async callPublish(db: Connection, items: string, types: string[]): Promise<[Publication, ...Publication[]]> {
+    const { outcome: rows, error } = await this.call<PublishRow[]>(db, 'node_publish', [items])
+    if (error) throw invalidInput(types.length === 1 ? error.message.replace('item 1: ', '') : error.message, error.code)
     const unpublished = rows.flatMap(({ decided }, index) => (decided === 'created' || decided === 'duplicate' ? [] : [index]))
     const publications = rows.map(({ roomIn, ...result }, index) => {
       if (result.decided === 'created' || result.decided === 'duplicate') return result
@@ -205,34 +191,17 @@ export class Publisher<Events = Record<string, unknown>> {
     return publications as [Publication, ...Publication[]]
   }
 
-  /** Build a call of a ledger function. A missing argument keeps its SQL default. */
-  private functionCall(name: string, args: object) {
-    const values: string[] = []
-    const named: string[] = []
-    for (const [argument, value] of Object.entries<unknown>({ ...args, environment: this.options.environment })) {
-      if (value === undefined || (value === null && argument !== 'payload')) continue
-      const [sql, text] = encodeArgument(argument, value, `$${values.length + 1}::text`)
-      values.push(text)
-      named.push(`${argument} => ${sql}`)
-    }
-    return { call: `${this.schema}.${name}(${named.join(', ')})`, values }
+  /** Call a ledger function, whose last argument is the environment. */
+  private async call<Result>(db: Connection, name: string, args: string[]): Promise<Reply<Result>> {
+    const { environment = null } = this.options
+    const values = environment === null ? args : [...args, environment]
+    const parameters = values.map((_, index) => `$${index + 1}::text`)
+    return (await queryRow(db, `SELECT * FROM ${this.schema}.${name}(${parameters.join(', ')})`, values)) as Reply<Result>
   }
 }
 
-/** Return an argument's SQL expression, and the text to send as its `parameter`. */
-function encodeArgument(name: string, value: unknown, parameter: string): [sql: string, text: string] {
-  if (value instanceof Uint8Array) return [`decode(${parameter}, 'base64')`, Buffer.from(value).toString('base64')]
-  if (name === 'channels') return [`ARRAY(SELECT json_array_elements_text(${parameter}::json))`, encodeJson(value, name)]
-  const type = SQL_TYPES[name] ?? 'text'
-  return [`${parameter}::${type}`, type === 'json' ? encodeJson(value, name) : String(value)]
-}
-
-function decodeText(body: Uint8Array): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(body)
-  } catch {
-    throw new TypeError('publishMany cannot send bytes that are not UTF-8. Use publish for this event')
-  }
+function invalidInput(message: string, code: string): TypeError {
+  return Object.assign(new TypeError(message), { code })
 }
 
 function requireTenant(tenant: unknown): string {

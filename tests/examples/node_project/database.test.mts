@@ -116,6 +116,7 @@ for (const [name, pool] of Object.entries(pools)) {
       const options = { at: new Date(), occurredAt: new Date(1e12), version: 3, channels: ['a'], scope: 'eu', sequence: name }
       const items = [
         ...[{ b: "é😀\0'\\", a: [1.5] }, 'text', 0, null, undefined].map((data) => ({ data, delay: 1500 })),
+        { data: new Uint8Array([255, 0]), contentType: 'image/png' },
         { data: Buffer.from('\ufeffé'), contentType: 'text/plain', onDead: 'block' as const, ...options },
       ].map((item) => ({ type: 'job', ...newKey(), ...item }))
       const results = await jobs.publishMany(pool, items)
@@ -131,6 +132,26 @@ for (const [name, pool] of Object.entries(pools)) {
         const response = await fetch(signed('http://127.0.0.1/', 'id', data))
         assert.equal(JSON.parse(await response.text()).error.name, `${'begin' in pool ? 'Postgres' : 'Database'}Error.${code}`)
       }
+    })
+
+    test("invalid input throws a TypeError, and the caller's other writes commit", async () => {
+      const job = newJob()
+      const events = [
+        { data: 'x'.repeat(1_100_000) }, { channels: ['My Project'] }, { delay: -1 }, { delay: 'soon' }, { key: '' }, { sequence: '' },
+        { tenant: ' acme' }, { scope: 'a\0' }, { version: 1.5 }, { destination: 'missing' },
+      ]
+      await deduplicated(async (_, db) => {
+        await write(job, db)
+        for (const event of events) {
+          const { data, ...options } = { data: 'x', ...newKey(), ...event }
+          const [valid, invalid] = [{ type: 'job', data: 1, ...newKey() }, { name: 'TypeError', code: /^22/ }]
+          await assert.rejects(jobs.publish(db, 'job', data, options), invalid)
+          await assert.rejects(jobs.publishMany(db, [valid, { type: 'job', data, ...options }]), invalid)
+          assert.equal((await jobs.publishMany(db, [valid]))[0]?.decided, 'created')
+        }
+        await assert.rejects(jobs.cancel(db, { ...newKey(), reason: 'two\nlines' }), { name: 'TypeError', message: /reason/ })
+      })(job)
+      assert.equal(await effects(job), 1)
     })
 
     test('publish and cancel follow the transaction', async () => {
@@ -406,11 +427,21 @@ test("a failed job's late pg callback gets an error", async () => {
   assert.ok(await new Promise((resolve) => client!.query('SELECT 1', resolve)))
 })
 
+test('an option of another type is refused instead of converted to text, and null omits it', async () => {
+  for (const [option, value] of [['sequence', { id: 1 }], ['sequence', ['order', 1]], ['scope', { id: 1 }], ['channels', [{ id: 1 }]]] as const) {
+    const publication = jobs.publish(admin, 'job', {}, { ...newKey(), [option]: value })
+    await assert.rejects(publication, { name: 'TypeError', message: new RegExp(`^redrive: ${option} must be a string`) })
+  }
+  await assert.rejects(jobs.cancel(admin, { ...newKey(), reason: {} as never }), { name: 'TypeError', message: /reason/ })
+  const nulls = Object.fromEntries(['delay', 'at', 'priority', 'version', 'channels', 'scope', 'contentType'].map((name) => [name, null]))
+  assert.equal((await jobs.publish(admin, 'job', {}, { ...newKey(), ...nulls, sequence: 7 as never })).decided, 'created')
+})
+
 test('publishMany names the items that it did not publish', async () => {
   const [used, fresh] = [{ type: 'job', data: 1, ...newKey() }, { type: 'job', data: 1, ...newKey() }]
   assert.deepEqual(await jobs.publishMany(admin, []), [])
   await jobs.publishMany(admin, [used])
-  await assert.rejects(jobs.publishMany(admin, [fresh, { ...used, data: new Uint8Array([255]) }]), TypeError)
+  await assert.rejects(jobs.publishMany(admin, [fresh, { ...used, data: new Set() }]), TypeError)
   await assert.rejects(jobs.publishMany(admin, [fresh, { ...used, data: 2 }]), { code: 'conflict', unpublished: [1] })
   assert.equal((await jobs.publishMany(admin, [fresh]))[0]?.decided, 'duplicate')
 })

@@ -90,14 +90,22 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1
 SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  event record;
 BEGIN
+  event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
+  event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
+  event.head := {schema}.with_sequence(event.head, to_json(sequence), on_dead, '');
+  event.head := {schema}.with_channels(event.head, to_json(channels), '');
+  event.head := {schema}.with_job_options(event.head, to_json(priority), if_pending, debounce, max_wait,
+                                          num_nonnulls(delay, at) > 0, '');
   RETURN QUERY
-  SELECT p.event_id,
-         {schema}.require_accepted(p.decided, p.room_in, 1, format('event %s with ID %s', event_type, publish.event_id)),
-         p.deliveries, p.room_in
-  FROM {schema}.try_publish(event_type, payload, publish.event_id, tenant, scope, content_type, occurred_at, environment,
-                            body, delay, at, version, destination, sequence, on_dead, channels, priority, if_pending,
-                            debounce, max_wait) AS p;
+  SELECT {schema}.to_text('evt', p.event_id),
+         {schema}.require_accepted(p.decided, {schema}.room_of(p.info), 1,
+                                   format('event %s with ID %s', event_type, publish.event_id)),
+         {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
+  FROM {schema}.publish_or_merge(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
+                                 ARRAY[octet_length(event.bytes)], '{1}') AS p;
 END
 $$;
 
@@ -108,7 +116,7 @@ SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
   SELECT p.n, p.event_id, {schema}.require_accepted(p.decided, p.room_in, p.n, 'item ' || p.n), p.deliveries, p.room_in
-  FROM {schema}.try_publish_many(items, environment) AS p;
+  FROM {schema}.publish_items(items, environment, bodies_in_base64 => false) AS p;
 END
 $$;
 
@@ -128,38 +136,8 @@ BEGIN
 END
 $$;
 
--- This and try_publish_many return conflict or refused in decided. The Node package calls them and throws, which leaves
--- its caller's transaction usable.
-CREATE OR REPLACE FUNCTION {schema}.try_publish(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
-                                                tenant text DEFAULT 'default', scope text DEFAULT NULL,
-                                                content_type text DEFAULT 'application/json',
-                                                occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
-                                                body bytea DEFAULT NULL, delay interval DEFAULT NULL,
-                                                at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
-                                                destination text DEFAULT NULL, sequence text DEFAULT NULL,
-                                                on_dead text DEFAULT NULL, channels text[] DEFAULT NULL,
-                                                priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
-                                                debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
-RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1
-SET plan_cache_mode = force_generic_plan AS $$
-DECLARE
-  event record;
-BEGIN
-  event := {schema}.event_of(event_type, payload, event_id, tenant, scope, content_type, occurred_at, body, '');
-  event.head := {schema}.with_event_options(event.head, delay, at, to_json(version), destination, '');
-  event.head := {schema}.with_sequence(event.head, to_json(sequence), on_dead, '');
-  event.head := {schema}.with_channels(event.head, to_json(channels), '');
-  event.head := {schema}.with_job_options(event.head, to_json(priority), if_pending, debounce, max_wait,
-                                          num_nonnulls(delay, at) > 0, '');
-  RETURN QUERY
-  SELECT {schema}.to_text('evt', p.event_id), p.decided,
-         {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-  FROM {schema}.publish_or_merge(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
-                                 ARRAY[octet_length(event.bytes)], '{1}') AS p;
-END
-$$;
-
-CREATE OR REPLACE FUNCTION {schema}.try_publish_many(items json, environment text DEFAULT NULL)
+-- Publish a batch, and return conflict or refused in decided instead of raising.
+CREATE OR REPLACE FUNCTION {schema}.publish_items(items json, environment text, bodies_in_base64 boolean)
 RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -203,7 +181,9 @@ BEGIN
            coalesce({schema}.text_of({schema}.member_of(b.members, b.vals, 'content_type'), b.place || 'content_type'),
                     'application/json'),
            {schema}.instant_of({schema}.member_of(b.members, b.vals, 'occurred_at'), b.place || 'occurred_at'),
-           {schema}.bytes_of({schema}.member_of(b.members, b.vals, 'body'), b.place || 'body'), b.place) AS e
+           CASE WHEN bodies_in_base64 THEN decode({schema}.member_of(b.members, b.vals, 'body') #>> '{}', 'base64')
+                ELSE {schema}.bytes_of({schema}.member_of(b.members, b.vals, 'body'), b.place || 'body') END,
+           b.place) AS e
   ) AS s;
   IF batch.calls IS NOT NULL THEN
     RETURN QUERY
@@ -215,7 +195,7 @@ BEGIN
   END IF;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.require_accepted, {schema}.try_publish, {schema}.try_publish_many TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.require_accepted, {schema}.publish_items TO PUBLIC;   -- see submit.sql
 
 -- Call publish_events for the SQL API, and add the new deliveries to the sequences that their heads name.
 CREATE OR REPLACE FUNCTION {schema}.publish_in_order(env text, heads text, ids bytea, hashes bytea, payloads bytea,
