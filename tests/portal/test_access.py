@@ -66,6 +66,12 @@ def test_host_login_takes_precedence_over_a_link(shop):
     assert visitor.get("/").status_code == 403
 
 
+@pytest.mark.parametrize("identity", [7, Actor("ada", Role.CUSTOMER, tenants=frozenset({7}))], ids=["tenant", "actor"])
+def test_hosts_login_may_have_an_integer_tenant(shop, identity):
+    endpoint = shop.app.endpoints(7).create(shop.hooks.url("/a"))
+    assert endpoint.id in Visitor(shop.app, None, resolve_tenant=lambda request: identity).get("/").text
+
+
 def test_signed_out_visitor_is_sent_to_the_login_page(shop):
     visitor = Visitor(shop.app, None, login_url="/login?app=1")
     response = visitor.get("/events?a=b", follow_redirects=False)
@@ -94,7 +100,7 @@ def test_admin_from_the_resolver_acts_as_a_customer(shop):
 
 def test_resolver_must_name_exactly_one_whole_tenant(shop):
     for identity in (
-        *("", False, 7, Actor("root", Role.ADMIN)),
+        *("", False, 7.5, Actor("root", Role.ADMIN)),
         Actor("ada", Role.ADMIN, tenants=ACME | {"zenith"}),
         Actor("ada", Role.ADMIN, tenants=ACME, event_types=frozenset({"order.*"})),
     ):

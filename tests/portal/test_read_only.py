@@ -89,8 +89,13 @@ def test_each_tab_keeps_the_access_of_its_link_until_one_signs_out(shop):
     assert [visitor.get("/", params=tab).status_code for tab in tabs] == [403, 403]
 
 
-def test_read_only_link_leaves_the_hosts_login_in_its_account(shop):
-    assert Visitor(shop.app).get(shop.acme.portal_link("/", read_only=True)).status_code == 200
+def test_read_only_link_is_refused_if_the_hosts_login_has_full_access(shop, caplog):
+    endpoint = shop.acme.create(shop.hooks.url("/"))
+    page = Visitor(shop.app).get(shop.acme.portal_link("/", read_only=True))
+    assert (page.status_code, endpoint.id in page.text) == (409, False)
+    assert "read_only=True" in caplog.text
+    viewer = Visitor(shop.app, None, resolve_tenant=lambda request: VIEWER)
+    assert endpoint.id in viewer.get(shop.acme.portal_link("/", read_only=True)).text
 
 
 @pytest.mark.slow

@@ -102,7 +102,8 @@ class Actor(str):
         actor = super().__new__(cls, check_label(name, "actor"))
         actor.role = role
         actor.source = check_slug(source, "source")
-        actor.tenants = name_set(tenants, "tenants")
+        tenants = name_set(tenants, "tenants")
+        actor.tenants = None if tenants is None else frozenset(map(tenant_name, tenants))
         actor.event_types = name_set(event_types, "event_types")
         actor.selected_tenant = None
         actor.read_only = bool(read_only)

@@ -16,7 +16,7 @@ from redrive.access.resolver import ResolveActor, resolve_actor
 from redrive.access.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role, tenants_of
 from redrive.domain.options import errors_at
-from redrive.domain.values import check_label
+from redrive.domain.values import check_label, tenant_name
 from redrive.errors import ConfigError, Unauthenticated
 lazy from redrive.app import Redrive
 
@@ -67,7 +67,9 @@ def customer_actor(identity: object, name: str = "customer") -> Actor:
         if isinstance(identity, Actor):
             tenants, event_types = tenants_of(identity), identity.event_types
             return Actor(identity, Role.CUSTOMER, SOURCE, tenants, event_types, read_only=identity.read_only)
-        return Actor(name, Role.CUSTOMER, SOURCE, frozenset({check_label(identity, "tenant")}))
+        return Actor(
+            name, Role.CUSTOMER, SOURCE, frozenset({check_label(tenant_name(cast("str", identity)), "tenant")})
+        )
 
 
 class PortalAccess:

@@ -272,6 +272,13 @@ class Portal:
         has_host_login = bool(signed_in) and not signed_in[0].has_link_session
         if has_host_login and signed_in[0].tenant != customer.tenant:
             return page.message(messages.LINK_FOR_OTHER_ACCOUNT, choices=signed_in)
+        if has_host_login and customer.actor.read_only and not signed_in[0].actor.read_only:
+            _log.warning(
+                "refused a read-only link of tenant %s, because your login gives its visitor full access; to restrict "
+                "that user, return an Actor with read_only=True from resolve_tenant or PORTAL_TENANT",
+                customer.tenant,
+            )
+            return page.message(messages.LINK_CANNOT_RESTRICT)
         page.enter(signed_in[0] if has_host_login else customer)
         response = page.redirect("/")
         if not has_host_login:

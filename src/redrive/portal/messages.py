@@ -26,6 +26,9 @@ LINK_EXPIRED: Final = ErrorPage(
 LINK_FOR_OTHER_ACCOUNT: Final = ErrorPage(
     409, "This link is for another account", "Switch to that account in {name}, and open your webhooks from there."
 )
+LINK_CANNOT_RESTRICT: Final = ErrorPage(
+    409, "This link is read-only", "It cannot be used while you are signed in to {name} with full access."
+)
 ACCOUNT_CHANGED: Final = ErrorPage(
     409,
     "You have switched accounts",
