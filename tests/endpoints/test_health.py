@@ -165,3 +165,17 @@ def test_stored_disabled_event_is_not_sent_to_an_endpoint(saas):
     saas.app._publish_system_event(DISABLED, {}, [DISABLED, 1], "acme")
     saas.work()
     assert saas.received() == []
+
+
+@on_sqlite_by_default
+@pytest.mark.parametrize(("is_dismissed", "reason"), [(False, "missed"), (True, None)])
+def test_recovered_notice_reports_that_failed_events_remain(saas, is_dismissed, reason):
+    notices = []
+    saas.app.handler("notice")(lambda context, payload: notices.append((payload["status"], payload["reason"])))
+    saas.configure(notify="notice", policy=NO_RETRIES, failing_after="2s")
+    endpoint = saas.acme.create(saas.hooks.url("/acme"))
+    respond(saas, *[500] * 4)
+    if is_dismissed:
+        saas.acme.dismiss(endpoint)
+    respond(saas, 200, 200)
+    assert notices == [("failing", None), ("recovered", reason)]

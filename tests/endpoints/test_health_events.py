@@ -40,7 +40,7 @@ def test_only_the_named_destination_gets_each_change_once(saas):
     respond(saas, endpoint, 500, 500, 500, 500, 200, 410)
     assert [(path, event_type, body["status"], body["reason"]) for path, event_type, body in notices(saas)] == [
         ("/acme/jobs", "redrive.endpoint.failing", "failing", None),
-        ("/acme/jobs", "redrive.endpoint.recovered", "recovered", None),
+        ("/acme/jobs", "redrive.endpoint.recovered", "recovered", "missed"),
         ("/acme/jobs", "redrive.endpoint.disabled", "disabled", "gone"),
     ]
     assert {(body["tenant"], body["endpoint_id"]) for _, _, body in notices(saas)} == {("acme", endpoint.id)}

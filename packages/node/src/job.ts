@@ -45,7 +45,7 @@ export interface EndpointHealth<Status = 'failing' | 'recovered' | 'disabled'> {
   tenant: string
   endpoint_id: string
   url: string
-  /** Why the endpoint gets no deliveries, such as `gone`, `failing` or `blocked`. */
+  /** Why the endpoint gets no deliveries, such as `gone`, `failing` or `blocked`. After a recovery, `missed` if failed events remain. */
   reason: string | null
   /** An ISO 8601 timestamp. */
   failing_since: string | null

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from redrive.domain.values import duration_us
+from redrive.endpoints.missed_events import count_missed
 from redrive.endpoints.store import StoredEndpoint, list_endpoints
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.jobs.producer.notices import enqueue_notice, publish_notice
@@ -47,7 +48,7 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
             "tenant": tenant,
             "endpoint_id": endpoint_id,
             "url": endpoint.url,
-            "reason": "blocked" if endpoint.blocker else endpoint.disabled_reason,
+            "reason": _reason(tx, now, endpoint, status),
             "failing_since": None if endpoint.failing_since is None else format_iso(endpoint.failing_since),
         }
         if (destination := template.notify_destination) is None:
@@ -81,6 +82,13 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
             else "",
         )
     return has_notified
+
+
+def _reason(tx: Tx, now: int, endpoint: StoredEndpoint, status: str) -> str | None:
+    """Return why the endpoint's customer must act. A recovery does not send the events that have already failed."""
+    if status == "recovered" and count_missed(tx, now, [endpoint])[endpoint.id].failed:
+        return "missed"
+    return "blocked" if endpoint.blocker else endpoint.disabled_reason
 
 
 def _record_change(tx: Tx, endpoint: StoredEndpoint, thresholds: tuple[int, int]) -> str | None:
