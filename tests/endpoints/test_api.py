@@ -134,7 +134,7 @@ def transcript(saas, endpoints, tenant, actor):
             call(name, delivery_id)
     for unknown_id in ("event-types", "", "a/b", None, endpoint.id.upper()):
         call("get", unknown_id)
-    call("update", endpoint, headers={"A": None, "B": "2"}, event_types=[], description="")
+    call("update", endpoint, headers={"A": None, "B": "2"}, event_types=["*"], description="")
     call("update", endpoint, headers={})
     for since in ("1h", timedelta(hours=1), datetime(2020, 1, 1, tzinfo=UTC), datetime(2020, 1, 1), "soon"):  # noqa: DTZ001
         call("recover", endpoint, since=since)

@@ -35,3 +35,22 @@ def test_key_belongs_to_one_tenant_and_one_request_until_the_endpoint_is_removed
         saas.acme.create(url, idempotency_key="")
     saas.acme.remove(first)
     assert saas.acme.create(url, idempotency_key="sign-up").id != first.id
+
+
+@on_sqlite
+def test_repeated_key_conflicts_unless_its_secrets_are_the_stored_ones(saas):
+    url = saas.hooks.url("/")
+    arguments = {"url": url.replace("//", "//ann:old@"), "secret": "old secret", "headers": {"X-Api-Key": "old"}}
+    create = partial(saas.acme.create, **arguments, idempotency_key="import")
+    first = create()
+    for change in (
+        {"secret": "new secret"},
+        {"headers": {"X-Api-Key": "new"}},
+        {"url": url.replace("//", "//ann:new@")},
+        {"url": url},
+    ):
+        with pytest.raises(Conflict):
+            create(**change)
+    assert create().id == first.id
+    rotated = saas.acme.rotate_secret(first)
+    assert create(secret=None).secret == rotated.secret

@@ -221,4 +221,16 @@ def test_catalog_limits_subscriptions_and_provides_examples(saas):
     assert saas.acme.send_example(endpoint).is_example
     saas.work()
     ((path, headers, body),) = saas.hooks.seen
-    assert (path, Webhook(endpoint.secret).verify(body, headers)) == ("/a", {"total": 5})
+    assert (path, Webhook(endpoint.secret).verify(body, headers)) == ("/a", {"total": 5, "example": True})
+
+
+@pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
+def test_empty_selection_never_subscribes_to_all_event_types(saas):
+    url = saas.hooks.url("/acme")
+    endpoint = saas.acme.create(url, event_types=["order.paid"])
+    for call in (partial(saas.acme.create, url), partial(saas.acme.update, endpoint)):
+        for selection in ([], (), set()):
+            with pytest.raises(InvalidInput) as error:
+                call(event_types=selection)
+            assert error.value.param == "event_types"
+    assert [stored.event_types for stored in saas.acme.list()] == [("order.paid",)]

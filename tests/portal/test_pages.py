@@ -45,12 +45,14 @@ def test_customer_edits_subscriptions_headers_and_state(shop, visitor):
         assert "planted" not in visitor.post(f"{path}/headers", name=name, value=value).text
     visitor.post(f"{path}/headers/remove", name="X-Old")
     visitor.post(f"{path}/edit", url=shop.hooks.url("/b"), events="all", **{"event:order.paid": "on"})
-    assert shop.acme.get(endpoint).event_types == ()
+    assert shop.acme.get(endpoint).event_types == ("*",)
+    assert "All events" in visitor.get("/").text
     page = visitor.post(f"{path}/example", event_type="order.refunded")
     shop.work()
     ((target, headers, body),) = shop.hooks.seen
     assert (target, headers["x-key"], headers["x-team"], "x-old" in headers) == ("/b", "planted", "ops", False)
-    assert (json.loads(body), page.url.path) == ({"order": 1042}, f"{MOUNT}/deliveries/{headers['webhook-id']}")
+    assert json.loads(body) == {"order": 1042, "example": True}
+    assert page.url.path == f"{MOUNT}/deliveries/{headers['webhook-id']}"
 
     copy = visitor.post(f"/deliveries/{headers['webhook-id']}/resend").url.path.rpartition("/")[2]
     assert "1042" not in text_of(visitor.post(f"/deliveries/{copy}/erase").text)

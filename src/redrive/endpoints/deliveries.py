@@ -216,6 +216,8 @@ class EndpointDeliveries(TenantService):
     ) -> EndpointDelivery:
         """Send an event type's example payload to one endpoint. A worker signs and retries it like any other event.
 
+        If the payload is a JSON object, the field ``"example": true`` is added, so that the receiver can skip it.
+
         Args:
             endpoint: The endpoint or its ID.
             event_type: Event type to send. Defaults to the first that the endpoint subscribes to.
@@ -227,9 +229,8 @@ class EndpointDeliveries(TenantService):
         """
         stored, template = self._read(actor, lambda tx: (find_endpoint(tx, self.tenant, endpoint), self._template(tx)))
         entry = _choose_example(stored, template.catalog, event_type)
-        body = entry.example or json.dumps({"type": entry.name, "example": True})
         key = (*EXAMPLE_KEY, secrets.token_hex(16))
-        event = Event(entry.name, body, key, self.tenant, destination=stored.id, version=entry.version)
+        event = Event(entry.name, _example_body(entry), key, self.tenant, destination=stored.id, version=entry.version)
         request = self._config.publish_request(event)
 
         def write(tx: Tx, now: int) -> EndpointDelivery:
@@ -375,6 +376,12 @@ def _choose_example(endpoint: StoredEndpoint, catalog: Sequence[CatalogEntry], e
     if entry is None and catalog:
         raise InvalidInput(f"there is no event type {event_type}", param="event_type", hint="see the event catalog")
     return entry or CatalogEntry(event_type)
+
+
+def _example_body(entry: CatalogEntry) -> str:
+    """Return an entry's example, marked in the body because the signature does not cover other headers."""
+    example = {"type": entry.name} if entry.example is None else json.loads(entry.example)
+    return json.dumps(example | {"example": True} if isinstance(example, dict) else example, ensure_ascii=False)
 
 
 def _read_time(value: datetime | timedelta | str, now: int, param: str) -> int:

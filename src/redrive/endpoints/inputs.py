@@ -70,6 +70,9 @@ def read_event_types(raw: object, catalog: Sequence[CatalogEntry], current: Sequ
     items = [raw] if isinstance(raw, str) else raw
     if not isinstance(items, list | tuple | set | frozenset):
         raise InvalidInput("event_types must be a list", param="event_types", hint='for example ["order.paid"]')
+    if not items:  # an endpoint without filters gets every type
+        hint = 'pass ["*"] for all types, or disable the endpoint to get none'
+        raise InvalidInput("select at least one event type, or choose all events", param="event_types", hint=hint)
     if len(items) > MAX_FILTERS:
         raise InvalidInput(
             f"an endpoint can have at most {MAX_FILTERS} event types; use a pattern such as order.* for a group",

@@ -65,7 +65,7 @@ class Endpoints(EndpointDeliveries):
         self,
         url: str,
         *,
-        event_types: Sequence[str] = (),
+        event_types: Sequence[str] | None = None,
         channels: Sequence[str] = (),
         headers: Mapping[str, str] | None = None,
         description: str = "",
@@ -79,7 +79,7 @@ class Endpoints(EndpointDeliveries):
         Args:
             url: URL that receives the webhooks. A ``user:password@`` part is encrypted, and sent as basic
                 authentication.
-            event_types: Event types or patterns, such as ``order.paid`` or ``order.*``. Empty means all.
+            event_types: Event types or patterns, such as ``order.paid`` or ``order.*``. Omit it for all types.
             channels: Up to 10 names. If there are any, the endpoint gets only the events that have one of them.
             headers: Custom headers. Their values are encrypted, and cannot be read back.
             description: A note of up to 200 characters.
@@ -90,7 +90,8 @@ class Endpoints(EndpointDeliveries):
             actor: Name recorded in the audit log.
 
         Raises:
-            Conflict: The idempotency key was used with different arguments.
+            Conflict: The idempotency key was used with different arguments, or a secret, header value or URL password
+                is not that endpoint's current one.
             ForbiddenAddress: SSRF protection blocks the URL.
             InvalidInput: An argument is invalid.
             QuotaExceeded: The tenant has reached its ``max_endpoints``.
@@ -104,11 +105,12 @@ class Endpoints(EndpointDeliveries):
 
         def write(tx: Tx, now: int) -> Endpoint:
             template = self._template(tx)
-            filters = inputs.read_event_types(event_types, template.catalog)
+            filters = () if event_types is None else inputs.read_event_types(event_types, template.catalog)
             own_channels = read_channels(channels)
             arguments = (target.address, sorted(filters), sorted(custom_headers), note, own_signatures, own_channels)
             key = None if idempotency_key is None else store.CreationKey.of(idempotency_key, *arguments)
             if key is not None and (existing := store.find_created(tx, self.tenant, key)):
+                store.check_same_secrets(existing, self._secrets(tx, existing), secret, target, custom_headers)
                 return self._record(existing, self._reveal_secret(tx, now, existing, actor))
             inputs.read_secret(signing_secret, own_signatures or template.signatures, self._config.signing.schemes)
             if len(store.list_endpoints(tx, self.tenant)) >= template.max_endpoints:
@@ -168,7 +170,8 @@ class Endpoints(EndpointDeliveries):
         Args:
             endpoint: The endpoint or its ID.
             url: New URL, which pending deliveries use too. ``***@`` keeps the stored credentials on the same host.
-            event_types: All subscribed event types. Pending deliveries of other types are cancelled.
+            event_types: The subscribed event types, or ``["*"]`` for all. Pending deliveries of other types are
+                cancelled.
             channels: All channels, or an empty list for no restriction. Pending deliveries are not affected.
             headers: All custom headers. A value of None keeps that header's stored value.
             description: A note of up to 200 characters.

@@ -219,6 +219,32 @@ def find_created(tx: Tx, tenant: str, key: CreationKey) -> StoredEndpoint | None
     return None
 
 
+def check_same_secrets(
+    endpoint: StoredEndpoint,
+    secrets: StoredSecrets,
+    secret: str | None,
+    url: EndpointUrl,
+    headers: Mapping[str, str | None],
+) -> None:
+    """Raise :class:`Conflict` unless an endpoint has the secrets of a repeated creation, which its digest omits."""
+
+    def reveal(ref: str | None) -> str | None:
+        return None if ref is None else secrets.resolve(ref).reveal().decode()
+
+    refs = dict(endpoint.settings.headers)
+    credentials_ref = refs[_AUTHORIZATION] if endpoint.url_credentials else None
+    if (
+        (secret is not None and secret != reveal(endpoint.settings.secrets[0].ref))
+        or url.authorization != reveal(credentials_ref)
+        or any(value != reveal(refs.get(name)) for name, value in headers.items())
+    ):
+        raise Conflict(
+            f"the idempotency key's endpoint {endpoint.id} has another secret, header value or password",
+            param="idempotency_key",
+            hint="nothing was changed; to replace that endpoint's values, call update or rotate_secret",
+        )
+
+
 def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> tuple[int, DeliveryView, StoredEndpoint]:
     """Return the seq, state and endpoint of a delivery to one of a tenant's endpoints, or raise :class:`NotFound`."""
     try:

@@ -1,4 +1,4 @@
-"""Template filters for times, durations, HTTP statuses and payloads."""
+"""Template filters for times, durations, HTTP statuses, payloads and subscriptions."""
 
 import json
 import re
@@ -62,10 +62,16 @@ def _json_fragments(text: str) -> Iterator[str]:
             yield line_break + token[0] if token[0] in "}]" else token[0] + line_break
 
 
+def selected_types(event_types: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the subscriptions that limit an endpoint, which are empty if it gets all events."""
+    return () if event_types == ("*",) else event_types
+
+
 FILTERS: Final[Mapping[str, Callable[..., Any]]] = {
     "plural": plural,
     "time": time_element,
     "duration": duration,
     "status_line": status_line,
     "pretty_json": pretty_json,
+    "selected_types": selected_types,
 }

@@ -10,6 +10,7 @@ from redrive.domain.etags import ETag
 from redrive.endpoints.records import STATUSES, Endpoint
 from redrive.errors import InvalidInput
 from redrive.ledger.times import read_instant
+from redrive.portal.formatting import selected_types
 from redrive.webhooks.endpoint_template import CatalogEntry
 
 PERIODS: Final = {"1h": "The last hour", "24h": "The last 24 hours", "7d": "The last 7 days", "30d": "The last 30 days"}
@@ -39,12 +40,13 @@ class EndpointForm:
     def of(cls, endpoint: Endpoint, catalog: Sequence[CatalogEntry]) -> EndpointForm:
         """Fill in the form with an endpoint's settings."""
         names = {entry.name for entry in catalog}
-        checked = tuple(name for name in endpoint.event_types if name in names)
-        patterns = ", ".join(name for name in endpoint.event_types if name not in names)
+        selected = selected_types(endpoint.event_types)
+        checked = tuple(name for name in selected if name in names)
+        patterns = ", ".join(name for name in selected if name not in names)
         return cls(
             endpoint.url,
             endpoint.description,
-            not endpoint.event_types,
+            not selected,
             checked,
             patterns,
             channel_text=", ".join(endpoint.channels),
@@ -70,12 +72,8 @@ class EndpointForm:
         return self.channel_text.replace(",", " ").split()
 
     def event_types(self) -> list[str]:
-        """Return the subscriptions, which are empty for all events. Raises :class:`InvalidInput` if none is chosen."""
-        if self.all_events:
-            return []
-        if selected := [*self.checked, *self.patterns.replace(",", " ").split()]:
-            return selected
-        raise InvalidInput("select at least one event type, or choose all events", param="event_types")
+        """Return the subscriptions."""
+        return ["*"] if self.all_events else [*self.checked, *self.patterns.replace(",", " ").split()]
 
 
 def without_secrets(form: Mapping[str, str]) -> dict[str, str]:
