@@ -126,7 +126,7 @@ function testLibrary<Tx extends object>(
 
     test('a swallowed SQL error fails the job', async () => {
       const job = newJob()
-      await assert.rejects(once(pool(), (_, tx) => jobs.publish(adapt(tx), 'bad type', null, newKey()).catch(() => {}))(job))
+      await assert.rejects(once(pool(), (_, tx) => adapt(tx).query('SELECT 1 / 0', []).catch(() => {}))(job))
       await once(pool(), (_, tx) => insert(tx, job.data))(job)
       assert.equal(await count(job.data), 1)
     })
