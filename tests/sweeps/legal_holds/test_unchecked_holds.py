@@ -195,3 +195,66 @@ def test_parent_cannot_bypass_the_archive_of_its_child(swept: Swept) -> None:
     make(swept)
     policy = {**NOTES, "children": [{"table": "file", "column": "note"}]}
     refuse(swept, "not archived", policy, files={**FILES, "archive": "30d"})
+
+
+def make_sites(swept: Swept, column: str = "site_id") -> dict[str, Any]:
+    """Give each of two sites an expired event, without a foreign key, and return its policy. Site 1 is held."""
+    swept.do(
+        f"CREATE TABLE site (id INTEGER PRIMARY KEY, at {swept.time}, legal_hold BOOLEAN)",
+        f"CREATE TABLE event (id INTEGER PRIMARY KEY, {column} INTEGER NOT NULL, at {swept.time} NOT NULL)",
+        "INSERT INTO site VALUES (1, NULL, true), (2, NULL, false)",
+        "INSERT INTO event VALUES (1, 1, '2020-01-01'), (2, 2, '2020-01-01')",
+    )
+    return {**POLICY, "table": "event", "tenant": column, "holds": False}
+
+
+SITES = {**FILES, "table": "site", "tenant": "id", "holds": {"column": "legal_hold"}}
+
+
+def refuse_events(swept: Swept, reason: str, **policies: dict[str, Any]) -> None:
+    with swept.app(**policies) as app, pytest.raises(ConfigError, match=reason):
+        app.sweeps.run("events")
+
+
+def test_undeclared_hold_of_an_owner_without_a_foreign_key_stops_the_sweep(swept: Swept) -> None:
+    refuse_events(swept, "site.legal_hold", events=make_sites(swept))
+    with swept.app() as app:
+        draft = app.sweeps.suggest("event", database=swept.url)
+    assert ("site.legal_hold" in draft, "\nholds =" in draft) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("column", "answer", "kept"),
+    [
+        ("site_id", {"references": ["event.site_id -> site"]}, [1]),
+        ("customer", {"references": ["event.customer -> site"]}, [1]),
+        ("site_id", {"not_references": ["event.site_id"]}, []),
+        ("site_id", {"not_owned_by": ["event.site_id"]}, []),
+    ],
+)
+def test_apparent_reference_to_held_rows_must_be_declared_or_dismissed(
+    swept: Swept, column: str, answer: dict[str, Any], kept: list[int]
+) -> None:
+    events = make_sites(swept, column)
+    refuse_events(swept, f"event.{column} looks like a reference", events=events, sites=SITES)
+    with swept.app(events=events | answer, sites=SITES) as app:
+        run_sweep(app, "events")
+    assert swept.notes("event") == kept
+
+
+@on_sqlite
+def test_holds_are_found_through_several_undeclared_references(swept: Swept) -> None:
+    events = make_sites(swept, "visit_id") | {"tenant": False}
+    swept.do("CREATE TABLE visit (id INTEGER PRIMARY KEY, site_id INTEGER)", "INSERT INTO visit VALUES (1, 1), (2, 2)")
+    refuse_events(swept, "visit.site_id", events=events, sites=SITES)
+    refuse_events(swept, "event.visit_id", events=events | {"references": ["visit.site_id -> site"]}, sites=SITES)
+
+
+@pytest.mark.parametrize("is_dismissed", [False, True])
+def test_apparent_reference_to_held_rows_keeps_a_removed_policys_archive(swept: Swept, is_dismissed: bool) -> None:
+    events = make_sites(swept) | {"archive": "30d", "not_references": ["event.site_id"] if is_dismissed else []}
+    swept.do("ALTER TABLE site RENAME legal_hold TO frozen")
+    with swept.app(events=events) as app:
+        sweep = run_sweep(app, "events")
+    with swept.app(sites=SITES | {"holds": {"column": "frozen"}}) as app:
+        assert expire(swept, app, sweep) == ([] if is_dismissed else ["1", "2"])

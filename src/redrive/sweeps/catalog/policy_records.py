@@ -203,6 +203,7 @@ def build_record(graph: Graph) -> PolicyRecord:
         children=tuple(replace(child, sources=()) for child in policy.children),
         timezone=policy.timezone,
         not_holds=policy.not_holds,
+        not_references=policy.not_references,
         permanent_tenants=policy.permanent_tenants,
         **{name: getattr(policy, name) for name in options},
     )

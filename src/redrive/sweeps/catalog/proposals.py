@@ -29,6 +29,8 @@ class _Neighbourhood(NamedTuple):
     """The kind of type of each table and column. None if a SQLite column has no type."""
     referrers: dict[str, list[tuple[str, str]]]
     """The tables and columns that are named after each table."""
+    parents: dict[str, list[tuple[str, str]]]
+    """Each table's columns that are named after a table, with that table."""
 
 
 class ReferenceProposals:
@@ -40,33 +42,52 @@ class ReferenceProposals:
 
     def to(self, table: str) -> list[TableLink]:
         """Return the likely references to a table, except known references and polymorphic ones."""
-        catalog, whole = self._catalog, self._catalog.whole_table(table)
-        schema = split_name(whole)[0]
-        if schema not in self._by_schema:
-            self._by_schema[schema] = _read_neighbourhood(catalog, whole)
-        families, referrers = self._by_schema[schema]
-        if whole not in referrers or len(key := catalog.primary_key(whole)) != 1:
-            return []
-        return [
-            TableLink(referrer, (column,), whole, key, enforced=False)
-            for referrer, column in referrers[whole]
-            if len({families[referrer, column], families[whole, key[0]]} - {None}) < 2
-            and (referrer, column) != (whole, key[0])
-            and not any(column in known.columns for known in catalog.of(referrer))
-            and catalog.type_column(referrer, column) is None
-        ]
+        whole = self._catalog.whole_table(table)
+        columns = self._neighbourhood(whole).referrers.get(whole, ())
+        return [link for referrer, column in columns if (link := self.link(referrer, column, whole))]
+
+    def of(self, table: str) -> list[TableLink]:
+        """Return the likely references from a table, with the same exceptions as :meth:`to`."""
+        whole = self._catalog.whole_table(table)
+        columns = self._neighbourhood(whole).parents.get(whole, ())
+        return [link for column, parent in columns if (link := self.link(whole, column, parent))]
+
+    def link(self, table: str, column: str, parent: str) -> TableLink | None:
+        """Return a reference to ``parent``, unless the column has another type, or is known or polymorphic."""
+        catalog, families = self._catalog, self._neighbourhood(parent).families
+        if (table, column) not in families or len(key := catalog.primary_key(parent)) != 1:
+            return None
+        is_possible = (
+            len({families[table, column], families[parent, key[0]]} - {None}) < 2
+            and (table, column) != (parent, key[0])
+            and not any(column in known.columns for known in catalog.of(table))
+            and catalog.type_column(table, column) is None
+        )
+        return TableLink(table, (column,), parent, key, enforced=False) if is_possible else None
 
     def unanswered(self, policy: RetentionPolicy, table: str, declared: Iterable[TableLink]) -> list[TableLink]:
         """Return the likely references to a table that are not among ``declared``, nor dismissed by the policy."""
+        return self.without_answered(self.to(table), policy, declared)
+
+    def without_answered(
+        self, links: Iterable[TableLink], policy: RetentionPolicy, declared: Iterable[TableLink]
+    ) -> list[TableLink]:
+        """Return the links whose column is not in one of ``declared``, nor dismissed by the policy."""
         answered = [(link.table, column) for link in declared for column in link.columns]
         answered += [(name.rpartition(".")[0], name.rpartition(".")[2]) for name in policy.not_references]
         return [
             link
-            for link in self.to(table)
+            for link in links
             if not any(
                 link.columns == (column,) and self._catalog.overlap(name, link.table) for name, column in answered
             )
         ]
+
+    def _neighbourhood(self, table: str) -> _Neighbourhood:
+        schema = split_name(table)[0]
+        if schema not in self._by_schema:
+            self._by_schema[schema] = _read_neighbourhood(self._catalog, table)
+        return self._by_schema[schema]
 
 
 def tenant_tables(catalog: SchemaCatalog, policies: Iterable[RetentionPolicy]) -> list[str]:
@@ -96,12 +117,13 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     tables = {name for name, _ in families if not split_name(name)[1].startswith("redrive_")}
     if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:  # a ledger shares the file
         tables -= migrate.names(migrate.migrations()[-1].version)
-    names, referrers = _TableNames(sorted(tables)), defaultdict(list)
+    names, referrers, parents = _TableNames(sorted(tables)), defaultdict(list), defaultdict(list)
     for referrer, column in families:
         if referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}"):
             for parent in names.referred_by(referrer, column):
                 referrers[parent].append((referrer, column))
-    return _Neighbourhood(families, dict(referrers))
+                parents[referrer].append((column, parent))
+    return _Neighbourhood(families, dict(referrers), dict(parents))
 
 
 class _TableNames:

@@ -1,8 +1,8 @@
-"""Find legal holds that a policy would overlook: undeclared sources, and time columns that are read as expired."""
+"""Find legal holds that a policy would overlook: undeclared sources and references, and times read as expired."""
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import sqlalchemy as sa
@@ -10,7 +10,8 @@ import sqlalchemy as sa
 from redrive.domain.units import DAY
 from redrive.sweeps.catalog.graph import Graph, Node, Owner, TableLink
 from redrive.sweeps.catalog.links import nullable_columns
-from redrive.sweeps.catalog.proposals import ReferenceProposals, tenant_tables
+from redrive.sweeps.catalog.ownership import Ownership
+from redrive.sweeps.catalog.proposals import ReferenceProposals, column_name, declaration, tenant_tables
 from redrive.sweeps.catalog.references import SchemaCatalog
 from redrive.sweeps.catalog.schema import applicable_holds, applicable_peers, hold_declarations
 from redrive.sweeps.checks.hold_check import Problem, consequence
@@ -30,6 +31,44 @@ def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
     for table in reached:
         reached += dict.fromkeys(key.to for key in catalog.of(table) if key.to not in reached)
     return reached
+
+
+def possible_owners(
+    catalog: SchemaCatalog, graph: Graph, tables: Iterable[str]
+) -> Iterator[tuple[TableLink, list[str]]]:
+    """Yield each undeclared reference that seems to lead from some tables to an owner, with that owner's own owners.
+
+    Such a column is named after a table, or is the tenant column. The policy has not dismissed it.
+    """
+    policy, proposals = graph.policy, ReferenceProposals(catalog)
+    peers = applicable_peers(catalog, policy)
+    ownership = Ownership(catalog, policy, peers, has_holds=lambda _: False)
+    hold_tables = _hold_tables((policy, *peers))
+    reached = ownership.with_owners(list(dict.fromkeys(map(catalog.canonical_name, tables))))
+    for table in reached:  # grows while it is read
+        if any(catalog.overlap(table, name) for name in hold_tables):  # a hold does not belong to the row it names
+            continue
+        links = proposals.of(table)
+        if (column := _tenant_column(graph, table)) and all(link.columns != (column,) for link in links):
+            tenants = dict.fromkeys(filter(catalog.has_table, tenant_tables(catalog, (policy, *peers))))
+            links += filter(None, (proposals.link(catalog.whole_table(table), column, name) for name in tenants))
+        for link in proposals.without_answered(links, policy, ownership.declared_references(table, with_set_null=True)):
+            if not ownership.is_excluded(link):
+                owners = ownership.with_owners([link.parent])
+                reached += [name for name in owners if name not in reached]
+                yield link, owners
+
+
+def _tenant_column(graph: Graph, table: str) -> str | None:
+    """Return the policy's tenant column if it is in this table, and is not the key of a table of tenants."""
+    if (path := graph.tenant) is None:
+        return None
+    own_table, key = (path.links[-1].parent, path.links[-1].referred) if path.links else (graph.root.table, graph.key)
+    return path.column if table == own_table and key != (path.column,) else None
+
+
+def _hold_tables(policies: Iterable[RetentionPolicy]) -> list[str]:
+    return [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
 
 
 def declared_sources(policies: Iterable[RetentionPolicy]) -> Iterator[_Source]:
@@ -65,10 +104,6 @@ def _is_dismissed(
 def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[RetentionPolicy]) -> Iterator[_Source]:
     """Yield the sources of ``policies`` that can hold a swept row's tenant or parent without protecting the row."""
 
-    def identity(table: str, holds: Holds | RowHold) -> object:
-        by_tenant = isinstance(holds, Holds) and holds.tenant and replace(holds, object=None, names=None)
-        return by_tenant or (catalog.whole_table(table), holds)
-
     def is_optional(link: TableLink) -> bool:
         """Return whether a row that has a tenant can lack this link, and so miss its tenant's holds."""
         is_below_tenant = graph.tenant and link.columns != (graph.tenant.column,) and link.table not in tenant_owners
@@ -79,12 +114,22 @@ def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[Ret
     parents, tenant_owners = set(ancestors(catalog, [root.table])), ancestors(catalog, tenants)
     sure_owners = [owner for owner in root.owners if not any(is_optional(step.links[0]) for step in owner.path)]
     for source in applicable_holds(catalog, graph.policy, policies):
-        table, key = catalog.canonical_name(source.table), identity(source.table, source.holds)
+        table, key = catalog.canonical_name(source.table), _identity(catalog, source.table, source.holds)
         covers_tenant = (graph.tenant or parents & set(tenants)) and (isinstance(key, Holds) or table in tenant_owners)
         if covers_tenant or parents & {*catalog.parts(table), *(link.table for link in proposals.to(table))}:
             holders: list[Node | Owner] = [root, *(sure_owners if covers_tenant else root.owners)]
-            if all(key != identity(rows.table, other.holds) for rows in holders for other in rows.protections):
+            if key not in _identities(catalog, holders):
                 yield table, source.holds
+
+
+def _identity(catalog: SchemaCatalog, table: str, holds: Holds | RowHold) -> object:
+    """Return a value that is equal for equivalent sources. It is a :class:`Holds` if the source names tenants."""
+    by_tenant = isinstance(holds, Holds) and holds.tenant and replace(holds, object=None, names=None)
+    return by_tenant or (catalog.whole_table(table), holds)
+
+
+def _identities(catalog: SchemaCatalog, holders: Iterable[Node | Owner]) -> list[object]:
+    return [_identity(catalog, rows.table, source.holds) for rows in holders for source in rows.protections]
 
 
 def ignored_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
@@ -104,11 +149,12 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     return undeclared_holds_on(catalog, rows, [node.table for node in rows.graph.nodes])
 
 
-def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Iterable[str]) -> Iterator[Problem]:
-    """Refuse the apparent hold sources of some tables and their ancestors, unless they are declared or dismissed."""
+def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Sequence[str]) -> Iterator[Problem]:
+    """Refuse the apparent hold sources of some tables and their owners, and the apparent references to held rows."""
     policies, proposals = (rows.policy, *applicable_peers(catalog, rows.policy)), ReferenceProposals(catalog)
-    hold_tables = [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
-    for table in ancestors(catalog, tables):
+    hold_tables = _hold_tables(policies)
+
+    def problems(table: str) -> Iterator[Problem]:
         sources = [f"{table}.{name}" for name in undeclared_columns(catalog, table, policies)]
         referrers = [*(key.table for key in catalog.to(table)), *(link.table for link in proposals.to(table))]
         sources += [
@@ -121,6 +167,48 @@ def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Iterable[str
         for source in dict.fromkeys(sources):
             message = f"{source} looks like a legal hold, but no policy declares it"
             hint = f'add it to holds in {_where_to_declare(rows, table)}; if it is no hold, add "{source}" to not_holds'
+            yield True, message, hint
+
+    # Known ancestors come first, because a missing privilege ends the search.
+    for table in (known := ancestors(catalog, tables)):
+        yield from problems(table)
+    links = dict(possible_owners(catalog, rows.graph, tables))
+    for table in dict.fromkeys(name for owners in links.values() for name in owners if name not in known):
+        yield from problems(table)
+    yield from unlinked_holds(catalog, rows.graph, links)
+
+
+def unlinked_holds(catalog: SchemaCatalog, graph: Graph, links: Mapping[TableLink, list[str]]) -> Iterator[Problem]:
+    """Refuse each of the :func:`possible_owners` whose declared holds would reach the rows only through its link."""
+    policy, root = graph.policy, graph.root
+    sources = [(source.table, source.holds) for source in applicable_holds(catalog, policy, policy.peers)]
+    for record in catalog.stored_records:
+        sources += [(table, holds) for table, holds in declared_sources([record.policy]) if record.has_source(holds)]
+    own, inherited = _identities(catalog, [root]), _identities(catalog, root.owners)
+
+    def is_missed(link: TableLink, source: object) -> bool:
+        if isinstance(source, Holds) and source in own:  # the policy matches these holds by tenant
+            return False
+        is_copy_of_tenant = graph.tenant and link.columns == (graph.tenant.column,) and link.table != root.table
+        return not (is_copy_of_tenant and source in inherited)
+
+    for link, owners in links.items():
+        held = (
+            table
+            for table, holds in sources
+            if any(catalog.overlap(table, owner) for owner in owners)
+            and is_missed(link, _identity(catalog, table, holds))
+        )
+        if table := next(held, None):
+            column = column_name(link)
+            message = (
+                f"{column} looks like a reference to {link.parent}, but is not declared, so {policy.name} could delete"
+                f" rows despite the holds on {table}"
+            )
+            hint = (
+                f'add "{declaration(link)}" to references; if it is no reference, add "{column}" to not_references in'
+                f" {policy.name}, or to not_owned_by if those holds must not keep its rows"
+            )
             yield True, message, hint
 
 

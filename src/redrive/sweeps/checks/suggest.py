@@ -8,6 +8,7 @@ import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, replace
+from itertools import chain
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -21,7 +22,14 @@ from redrive.sweeps.catalog.links import nullable_columns
 from redrive.sweeps.catalog.proposals import ReferenceProposals, declaration, tenant_tables
 from redrive.sweeps.catalog.references import ForeignKey, SchemaCatalog
 from redrive.sweeps.checks.django_models import ModelRelations
-from redrive.sweeps.checks.hold_advice import ancestors, declared_sources, undeclared_columns, unreached_holds
+from redrive.sweeps.checks.hold_advice import (
+    ancestors,
+    declared_sources,
+    possible_owners,
+    undeclared_columns,
+    unlinked_holds,
+    unreached_holds,
+)
 from redrive.sweeps.checks.indexes import missing_indexes
 from redrive.sweeps.checks.polymorphic import polymorphic_references
 from redrive.sweeps.database.columns import NUMBERS, split_name, table_clause
@@ -247,7 +255,10 @@ class _Draft:
                 advice = "With their entry below, any open hold keeps all rows of its tenant."
             self._add_comment(f"REVIEW: a sweep may DELETE rows despite the holds on {table} ({holds}). {advice}")
         value = _one_or_list(sources) if sources else False
-        for owner in ancestors(self._catalog, [self._table])[1:]:
+        links = dict(possible_owners(self._catalog, rows.graph, [self._table])) if rows else {}
+        for _, message, hint in unlinked_holds(self._catalog, rows.graph, links) if rows else ():
+            self._add_comment(f"REVIEW: this policy cannot run yet: {message} ({hint})")
+        for owner in list(dict.fromkeys(chain(ancestors(self._catalog, [self._table]), *links.values())))[1:]:
             if columns := undeclared_columns(self._catalog, owner, self._policies):
                 self._add_comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
                 unclear_sources += [f"{owner}.{name}" for name in columns]
