@@ -267,6 +267,9 @@ def check_sweeps(cli: Operator) -> None:
     cli.fails(f"sweep extend {SWEEP} --until 2020-01-01T00:00Z --reason review")
     cli(f"sweep extend {SWEEP} --until 2035-01-01T00:00Z --reason review")
     cli.fails("sweep move-tenant acme acme --reason renamed", yes=True)
+    cli.fails("sweep move-tenant acme apex --reason renamed", yes=True)
+    for tenant in ("acme", "apex"):  # a move needs evidence of the new key
+        cli.shop.release(cli.shop.place(tenant, None))
     cli("sweep move-tenant acme apex --reason renamed", yes=True)
     cli("sweep move-tenant apex acme --reason renamed", yes=True)
     cli(f"sweep restore {SWEEP} --reason mistake", yes=True)

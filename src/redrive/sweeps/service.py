@@ -587,8 +587,8 @@ class Sweeps:
             actor: Who records the move.
 
         Raises:
-            InvalidInput: ``new`` does not fit the tenant column, or is not in the table of tenants.
-            Conflict: An open legal hold still names ``old``.
+            InvalidInput: ``new`` does not fit the tenant column, or no tenant has it.
+            Conflict: A live row or an open legal hold still names ``old``.
         """
         move = TenantMove(self._known, old, new, policies)
         old, new, records = move.preview.old, move.preview.new, move.preview.records
@@ -625,6 +625,8 @@ class Sweeps:
         with target.read_transaction() as db:
             check_installed(db)
             load_sweep(db, sweep)
+            if tenant and tenants == frozenset({tenant}):
+                tenants = lookup.resolve_tenants(actor, archive_report.stored_tenant(db, sweep, tenant))
             archive_report.require_archive(db, sweep, tenants)
         return policy, target, tenants
 

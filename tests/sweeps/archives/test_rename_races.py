@@ -103,12 +103,13 @@ def test_move_between_the_claim_and_the_erasure_of_a_batch_keeps_it(
 
 def test_erasure_skips_a_batch_that_moves_after_it_was_listed(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
     run_sweep(app)
+    swept.do(RENAME)
     after_first_call(monkeypatch, ArchiveErasure, "_list_batches", lambda: app.sweeps.move_tenant(1, 2, reason="moved"))
     assert app.sweeps.erase("1", reason="request").erased == 0
 
 
 @pytest.mark.parametrize(
-    ("owner", "method", "moved"), [(Archiver, "finish", {"notes": 1}), (Eraser, "erase", {})], ids=["sweep", "expiry"]
+    ("owner", "method", "moved"), [(Archiver, "finish", {"notes": 1}), (Eraser, "expire", {})], ids=["sweep", "expiry"]
 )
 def test_move_waits_for_the_lock_of_a_running_batch(
     swept: Swept, app: Redrive, monkeypatch: Any, owner: type, method: str, moved: dict[str, int]
@@ -127,6 +128,7 @@ def test_move_waits_for_the_lock_of_a_running_batch(
     with ThreadPoolExecutor(1) as pool:
         sweep = run_sweep(app)
         if owner is Eraser:
+            swept.do(RENAME)
             expire(swept, app, sweep)
     assert moves[0].result().records == moved
 

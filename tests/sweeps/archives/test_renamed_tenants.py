@@ -58,9 +58,9 @@ def test_hold_under_a_tenants_new_name_protects_its_archive(
     with swept.app(**policies(source, key, ARCHIVED if is_moved else UNDECIDED)) as app:
         sweep = run_sweep(app)
         swept.do(f"UPDATE org SET {key} = 'acme-inc' WHERE {key} = 'acme'")
+        place_hold(swept, source, "acme-inc", key)
         if is_moved:
             app.sweeps.move_tenant("acme", "acme-inc", reason="moved")
-        place_hold(swept, source, "acme-inc", key)
         assert expire(swept, app, sweep) == (["acme-inc"] if is_moved else ["acme", "zenith"])
         assert app.sweeps.erase("acme-inc" if is_moved else "acme", reason="request").remaining == 1
         swept.do("DELETE FROM hold", "DELETE FROM org_hold", "UPDATE org SET held = false")

@@ -1,15 +1,19 @@
 """Erasing a tenant's or a person's archived rows on request."""
 
 import json
+from datetime import UTC, datetime, timedelta
+from uuid import uuid4
 
 import pytest
 from tests.support.table_scan import find_text, read_tables
-from tests.sweeps.archive_support import ARCHIVED, AT, add_lines, add_notes, contents, run_sweep
+from tests.sweeps.archive_support import ARCHIVED, AT, add_lines, add_notes, contents, expire, run_sweep, upkeep
 
 from redrive import InvalidInput, NotFound, Redrive
+from redrive.domain.units import HOUR
 
 pytestmark = pytest.mark.promise("archive-erasure-on-request")
 UNHELD = {**ARCHIVED, "holds": False}
+WITH_LINES = {**ARCHIVED, "children": [{"table": "line", "column": "note"}]}
 
 
 def archived_ids(app, sweep, table="note"):
@@ -140,7 +144,8 @@ def test_erasing_a_person_includes_the_rows_that_refer_to_them_within_the_tenant
                 app.sweeps.erase(**person | mistake, reason="request")
             assert refusal.value.param in mistake
         for report in (app.sweeps.preview_erase(**person), app.sweeps.erase(**person, reason="request")):
-            assert (report.erased, report.remaining, report.unsearched_tables, report.problems) == (2, 2, ("log",), ())
+            assert (report.erased, report.remaining, report.problems) == (2, 2, ())
+            assert report.unsearched_tables == ("log", "reply")  # a reply may belong to a live note
         assert archived_ids(app, notes) == archived_ids(app, replies, "reply") == [2, 3, 4]
 
         app.sweeps.erase("acme", table="log", key={"payload.user": "lovelace"}, reason="request")
@@ -215,3 +220,101 @@ def test_key_matches_the_archived_rows_that_the_live_column_would_match(swept, k
             assert archived_ids(app, sweep) == [1, 2]
             assert app.sweeps.erase("acme", table="note", key={"person": value}, reason="request").problems == ()
         assert archived_ids(app, sweep) == ([1, 2] if kind == "text" else [2])
+
+
+def recheck_holds(swept, app):
+    """Let an hour pass, without ending any undo period."""
+    swept.do(f"UPDATE redrive_archive SET erase_at = erase_at - {HOUR}")
+    upkeep(app)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("request_for", "kept"), [("tenant", [3]), ("person", [2, 3])])
+def test_records_that_a_hold_kept_from_an_erasure_are_erased_on_release(swept, request_for, kept):
+    swept.make()
+    add_notes(swept, 1, 2)
+    add_notes(swept, 3, tenant="zenith")
+    add_lines(swept, 1, 2, 3)
+    with swept.app(notes=ARCHIVED | {"permanent_tenants": False}) as app:
+        sweep = run_sweep(app)
+        swept.do("INSERT INTO hold (id, tenant) VALUES (1, 'zenith')")
+        if request_for == "tenant":
+            erase_acme(app)
+        else:
+            app.sweeps.erase("acme", table="note", key={"id": 1}, reason="request")
+        app.sweeps.extend(sweep, until=datetime.now(UTC) + timedelta(days=60), reason="review")
+        recheck_holds(swept, app)
+        assert archived_ids(app, sweep) == [1, 2, 3]
+        swept.do("DELETE FROM hold")
+        recheck_holds(swept, app)
+        assert archived_ids(app, sweep) == kept
+        assert app.sweeps.show(sweep).archive.records == len(kept)
+        assert expire(swept, app, sweep) == []
+
+
+@pytest.mark.slow
+def test_restore_omits_the_records_that_a_hold_kept_from_an_erasure(swept):
+    swept.make()
+    add_notes(swept, 1, 2)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do("INSERT INTO hold (id, tenant) VALUES (1, 'acme')")
+        app.sweeps.erase("acme", table="note", key={"id": 1}, reason="request")
+        swept.do("DELETE FROM hold")
+        report = app.sweeps.restore(sweep, reason="wrong period")
+        assert [(conflict.key, conflict.kind) for conflict in report.conflicts] == [("1", "erasure_requested")]
+        assert (swept.notes(), archived_ids(app, sweep)) == ([2], [1])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_whole_tenant", [False, True])
+def test_held_record_stays_restorable_if_an_unselected_one_needs_it(swept, is_whole_tenant):
+    swept.make()
+    add_notes(swept, 1)
+    swept.do(
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time}, note INTEGER REFERENCES note)",
+        "INSERT INTO line SELECT 10 * id, tenant, at, id FROM note",
+    )
+    with swept.app(notes=WITH_LINES, lines={**UNHELD, "table": "line"}) as app:
+        lines, notes = run_sweep(app, "lines"), run_sweep(app)
+        swept.do("INSERT INTO hold (id, tenant) VALUES (1, 'acme')")
+        app.sweeps.erase("acme", policies=("notes", "lines") if is_whole_tenant else ("notes",), reason="request")
+        restored = [app.sweeps.restore(sweep, reason="wrong period").restored for sweep in (notes, lines)]
+        assert restored == ([0, 0] if is_whole_tenant else [1, 1])
+
+
+@pytest.mark.slow
+def test_table_that_live_rows_may_lead_to_is_reported_as_unsearched(swept):
+    swept.make()
+    add_notes(swept, 1, 2)
+    swept.do(
+        "ALTER TABLE note ADD email TEXT DEFAULT 'ada@example.com'",
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time}, note INTEGER REFERENCES note)",
+        "CREATE TABLE tag (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note ON DELETE CASCADE)",
+        "INSERT INTO line SELECT 10 * id, tenant, at, id FROM note",
+        "INSERT INTO tag SELECT id, id FROM note",
+        "UPDATE note SET at = '2999-01-01' WHERE id = 2",
+    )
+    with swept.app(notes=WITH_LINES, lines={**UNHELD, "table": "line"}) as app:
+        lines, _ = run_sweep(app, "lines"), run_sweep(app)
+        report = app.sweeps.erase("acme", table="note", key={"email": "ada@example.com"}, reason="request")
+        assert (archived_ids(app, lines, "line"), report.unsearched_tables) == ([20], ("line",))
+
+
+@pytest.mark.slow
+def test_uuid_tenant_behind_a_parent_is_searched_and_exported_in_any_notation(swept_postgres):
+    tenant = str(uuid4())
+    swept_postgres.do(
+        "CREATE TABLE project (id INTEGER PRIMARY KEY, org UUID NOT NULL)",
+        "CREATE TABLE note (id INTEGER PRIMARY KEY, project INTEGER NOT NULL REFERENCES project, at timestamptz)",
+        f"INSERT INTO project VALUES (1, '{tenant}')",
+        "INSERT INTO note VALUES (1, 1, '2020-01-01')",
+    )
+    with swept_postgres.app(notes={**UNHELD, "tenant": {"via": "project", "column": "org"}}) as app:
+        sweep = run_sweep(app)
+        assert app.sweeps.preview_erase(tenant).other_tenant_policies == ()
+        with pytest.raises(NotFound):
+            app.sweeps.preview_erase(str(uuid4()))
+        assert len(list(app.sweeps.export(sweep, tenant=tenant.upper()))) == 1
+        swept_postgres.do(f"UPDATE project SET org = '{(new := uuid4())}'")
+        assert app.sweeps.preview_erase(new.hex).other_tenant_policies == ("notes",)

@@ -70,7 +70,9 @@ class History:
             self.swept.do(f"UPDATE hold SET tenant = '{new}' WHERE tenant = '{old}'")
             self.held = self.held - {old} | {new}
         if self.is_permanent:
+            add_notes(self.swept, next(self.numbers), tenant=new)  # a move needs evidence of the new key
             self.app.sweeps.move_tenant(old, new, reason="moved")
+            self.swept.do("DELETE FROM note")
         for keys in self.archived.values():
             if keys[-1] == old:
                 keys.append(new)

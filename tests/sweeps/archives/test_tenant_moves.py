@@ -8,7 +8,7 @@ from tests.support.swept_support import POLICY, Swept
 from tests.sweeps.archive_support import ARCHIVED, AT, add_lines, add_notes, blocked, expire, run_sweep
 
 from redrive import Redrive
-from redrive.errors import InvalidInput
+from redrive.errors import Conflict, InvalidInput
 from redrive.process.dry_run import dry_run
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("archives-outlive-migrations")]
@@ -191,6 +191,7 @@ def test_move_is_audited_and_safe_to_repeat_and_a_dry_run_changes_nothing(swept:
     create(swept, "INTEGER")
     with swept.app(notes=ARCHIVED) as app:
         run_sweep(app)
+        swept.do(f"UPDATE note SET tenant = {NEW_NAME} WHERE tenant = {ACME}")
         with dry_run() as report:
             app.sweeps.move_tenant(1, 3, reason="moved")
         assert [entry["action"] for entry in report.audit_entries] == ["sweep.tenant_moved"]
@@ -211,6 +212,7 @@ def test_key_that_fits_two_kinds_of_tenant_needs_a_policy(swept: Swept) -> None:
     with swept.app(notes=ARCHIVED, tasks=tasks) as app:
         run_sweep(app)
         run_sweep(app, "tasks")
+        swept.do(f"UPDATE note SET tenant = {NEW_NAME} WHERE tenant = {ACME}")
         with pytest.raises(InvalidInput) as refusal:
             app.sweeps.move_tenant(ACME, NEW_NAME, reason="moved")
         assert refusal.value.param == "policies"
@@ -223,7 +225,25 @@ def test_moved_uuid_is_restored_in_the_notation_of_its_column(swept: Swept) -> N
     add_notes(swept, 1, tenant=old.hex)
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
+        add_live_notes(swept, 2, tenant=new.hex)
         app.sweeps.move_tenant(old, new, reason="moved")
         app.sweeps.restore(sweep, reason="deleted by mistake")
     with swept.engine.begin() as db:
-        assert list(db.exec_driver_sql("SELECT tenant FROM note").scalars()) == [new.hex]
+        assert list(db.exec_driver_sql("SELECT tenant FROM note").scalars()) == [new.hex, new.hex]
+
+
+@pytest.mark.parametrize("tenant_type", ["VARCHAR(40)", "INTEGER"])
+def test_move_is_refused_if_the_live_rows_contradict_a_key(swept: Swept, tenant_type: str) -> None:
+    create(swept, tenant_type)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do(f"UPDATE note SET tenant = '{NEW_NAME}' WHERE tenant = '{ACME}'")
+        with pytest.raises(Conflict, match="note still has rows"):
+            app.sweeps.move_tenant(ZENITH, NEW_NAME, reason="mistyped")
+        with pytest.raises(InvalidInput, match="'33'"):
+            app.sweeps.move_tenant(ACME, "33", reason="mistyped")
+        assert {entry["tenant"] for entry in app.sweeps.export(sweep)} == {ACME, ZENITH}
+        swept.do("DELETE FROM note")
+        hold(swept, NEW_NAME)
+        assert app.sweeps.move_tenant(ACME, NEW_NAME, reason="only a hold names it").records == {"notes": 1}
+        assert app.sweeps.move_tenant(ZENITH, NEW_NAME, reason="merged").existing_records == 1

@@ -185,7 +185,7 @@ def test_search_paths_that_share_an_installation_do_not_mix_their_archives(swept
         swept.do("INSERT INTO acme.hold VALUES (1, NULL, NULL, NULL)")
         other_path = app.cleanup_policies._target("zenith")
         with pytest.raises(ConfigError), other_path.write_transaction() as db:
-            Eraser(app.cleanup_policies.known, other_path).erase(db, db.execute(sa.select(ARCHIVE)).one())
+            Eraser(app.cleanup_policies.known, other_path).erase(db, db.execute(sa.select(ARCHIVE)).one(), None)
 
 
 @pytest.mark.parametrize("is_qualified", [False, True], ids=["search path", "qualified"])

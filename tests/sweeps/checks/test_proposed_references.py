@@ -209,3 +209,19 @@ def test_wrong_proposal_as_a_child_deletes_no_rows_of_another_tenant(swept: Swep
     swept.do(*(f"INSERT INTO bots VALUES ({number}, 1, 1)" for number in range(2, 30)))
     with swept.app(rows=policy) as app:  # one row that has moved to another tenant is only a warning
         assert [finding.stops for finding in app.sweeps.check() if "sampled" in finding.what] == [False]
+
+
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_draft_does_not_choose_among_the_possible_parents_of_a_column(swept: Swept) -> None:
+    create_tables(
+        swept,
+        sessions=f"created_at {swept.time} NOT NULL",
+        page_events="session_id INTEGER NOT NULL",
+        click_events="session_id INTEGER NOT NULL",
+        revenue="event_id INTEGER NOT NULL",
+    )
+    policy = draft(swept, "sessions", with_children=True)
+    assert "revenue" not in str(policy)
+    with Redrive(swept.ledger) as app:
+        assert "revenue.event_id -> page_events" in app.sweeps.suggest("sessions", database=swept.url)
+    assert "revenue.event_id" in " ".join(warnings(swept, policy))

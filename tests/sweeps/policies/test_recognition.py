@@ -199,7 +199,7 @@ def test_check_names_a_tenants_hold_that_a_policy_misses_and_refuses_to_sweep_op
         with swept.app(orgs=ORGS | {"holds": source}, checked=NOTES | options) as app:
             return [finding.stops for finding in app.sweeps.check("checked") if "holds" in finding.what]
 
-    assert stops(table="event", tenant="org_id") == [False]
+    assert stops(table="event", tenant="org_id") == [True, False]
     assert stops(table="event", tenant="org_id", holds=source) == []
     assert True in stops(table="dispute", tenant=False)
     for options in ({"where": "closed IS NOT NULL"}, {"age": "closed"}):

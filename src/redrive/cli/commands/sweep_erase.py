@@ -72,7 +72,8 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         )
     if report.unsearched_tables:
         output.warn(
-            f"not fully searched, because no known reference leads there: {', '.join(report.unsearched_tables)}; "
+            f"not fully searched, because their references are unknown or pass through live rows: "
+            f"{', '.join(report.unsearched_tables)}; "
             "repeat the command with --table and --key for each table that can mention the key"
         )
     if report.shared_policies:

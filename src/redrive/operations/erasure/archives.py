@@ -18,9 +18,9 @@ from redrive.sweeps.runs.positions import close_tenant_partitions
 _CALL_S: Final = 1.0
 """Time after which a call returns, so that its progress is recorded."""
 _REASONS: Final = {
-    "held_archive": "a legal hold keeps these archived records; erase the tenant again after it is released",
+    "held_archive": "a legal hold keeps these archived records; workers erase them after it is released",
     "other_tenant_hold": "another tenant's legal hold keeps these archived records, because rows may have changed "
-    f"tenant; erase the tenant again after it is released, or sooner: {PERMANENT_TENANTS_HINT}",
+    f"tenant; workers erase them after it is released, or sooner: {PERMANENT_TENANTS_HINT}",
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
     "other_tenant_archive": "this policy's archive may contain the tenant's rows under other names; erase each of its "

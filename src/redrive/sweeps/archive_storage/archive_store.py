@@ -74,9 +74,19 @@ class StoredBatch:
         """Return the record that a row belongs to."""
         return self._entries[part.id][number].key
 
-    def pages(self) -> Iterator[list[RecordKey]]:
+    def addresses(self, records: Collection[RecordKey]) -> list[list[int]]:
+        """Return the part's position and the number of each record's own row. Unlike a key, these reveal no data."""
+        own_rows = (part for part in self.parts if not part.layout.link)
+        return [[part.position, number] for part in own_rows for number in self._select(part, records)]
+
+    def records_at(self, addresses: Iterable[Sequence[int]] | None) -> set[RecordKey]:
+        """Return the records with some :meth:`addresses`."""
+        parts = {part.position: part for part in self.parts}
+        return {self.record_of(parts[position], number) for position, number in addresses or ()}
+
+    def pages(self, without: Collection[RecordKey] = ()) -> Iterator[list[RecordKey]]:
         """Divide the records into groups that are small enough for :meth:`load`."""
-        return _paginate(self._record_sizes().items())
+        return _paginate(item for item in self._record_sizes().items() if item[0] not in without)
 
     def load(self, records: Collection[RecordKey]) -> list[Part]:
         """Read all rows of some records, in the order of deletion."""

@@ -18,6 +18,7 @@ from redrive.sweeps.archive_storage.archive_store import (
     read_rows,
 )
 from redrive.sweeps.database.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX, are_installed
+from redrive.sweeps.database.identifiers import uuid_notations
 from redrive.sweeps.database.tables import missing_columns
 from redrive.sweeps.policies.scope import PERMANENT_TENANTS_HINT
 from redrive.sweeps.selection.rows import key_text, row_key
@@ -95,6 +96,13 @@ def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) 
     by_others = sa.case((batch.held_by_other_tenants > batch.held, batch.held), else_=batch.held_by_other_tenants)
     count = db.scalar(sa.select(sa.func.sum(by_others)).where(*batch_conditions(sweep, tenants)))
     return replace(view, held_by_other_tenants=int(count or 0))
+
+
+def stored_tenant(db: Connection, sweep: str, tenant: str) -> str:
+    """Return a tenant as a sweep's archive writes it, which for a UUID may be another notation."""
+    query = sa.select(ARCHIVE.c.tenant).where(*batch_conditions(sweep, {tenant, *uuid_notations(tenant)})).distinct()
+    stored = db.scalars(query).all() if are_installed(db) else ()
+    return stored[0] if len(stored) == 1 else tenant
 
 
 def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:

@@ -5,11 +5,12 @@ As in a batch, safety depends on the order of statements: acquire the guard, eva
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.domain.units import HOUR
 from redrive.sweeps.archive_storage import outbox
 from redrive.sweeps.archive_storage.archive_format import RecordKey, use_exact_text
 from redrive.sweeps.archive_storage.archive_store import StoredBatch, paginate_rows, read_entries, read_part
@@ -17,9 +18,13 @@ from redrive.sweeps.archives.archive_graphs import ArchiveGraph, resolve_archive
 from redrive.sweeps.archives.archive_holds import find_held, reachable
 from redrive.sweeps.archives.expiring_batch import ExpiringBatch
 from redrive.sweeps.archives.known_policies import KnownPolicies
+from redrive.sweeps.database.archive_tables import ARCHIVE
 from redrive.sweeps.database.tables import own_time
 from redrive.sweeps.policies.policy import AfterDelete
 from redrive.sweeps.selection.target import SCHEMA_CACHE_TTL_S, SweptDatabase
+
+RECHECK_US: Final = HOUR
+"""The interval at which held records are examined again."""
 
 
 class ErasedRecords(NamedTuple):
@@ -35,6 +40,9 @@ class ErasedRecords(NamedTuple):
     """The ``after_delete`` jobs of the erased records."""
 
 
+_NOTHING: Final = ErasedRecords(set(), set(), set(), set())
+
+
 class Eraser:
     """Erases archives in one database, for one thread.
 
@@ -46,24 +54,45 @@ class Eraser:
         self._graphs: dict[tuple[str, ...], ArchiveGraph] = {}
         self._graphs_expire_at = 0.0
 
-    def erase(
-        self,
-        db: Connection,
-        header: sa.Row[Any],
-        records: Collection[RecordKey] | None = None,
-        *,
-        is_paused: Callable[[str], bool] | None = None,
-        **changes: Any,
-    ) -> ErasedRecords:
-        """Erase the unprotected ``records`` (default: all) of a batch, and add their ``after_delete`` jobs.
+    def erase(self, db: Connection, header: sa.Row[Any], records: Collection[RecordKey] | None) -> ErasedRecords:
+        """Erase the unprotected ``records`` (None: all) of a batch on request, and add their ``after_delete`` jobs.
 
-        ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. ``changes`` are applied to it.
+        ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. The records that only legal holds
+        keep can no longer be restored, and :meth:`expire` erases them once they are released.
+        """
+        if (batch := self._open(db, header)) is None:
+            return _NOTHING
+        all_records = set(batch.stored.records)
+        selected = all_records if records is None else all_records.intersection(records)
+        # The records that nobody has asked to erase must stay restorable, and so must those that they refer to.
+        pending = batch.stored.records_at(header.pending_erasure)
+        needed = (all_records - selected - pending) | batch.needed_by_earlier_batches(
+            ARCHIVE.c.pending_erasure.is_(None)
+        )
+        pending |= selected - (reachable(needed, batch.internal_references()) if needed else needed)
+        return self._erase(db, batch, selected, pending, latest_check=header.due_at)
+
+    def expire(self, db: Connection, header: sa.Row[Any], is_paused: Callable[[str], bool] | None) -> ErasedRecords:
+        """Do the same as :meth:`erase` for the records whose undo period has ended, or whose erasure is pending.
+
         Records also stay if ``is_paused`` returns true for a current or former key of their tenant.
         """
         if (batch := self._open(db, header)) is None:
-            return ErasedRecords(set(), set(), set(), set())
-        all_records = set(batch.stored.records)
-        selected = all_records if records is None else all_records.intersection(records)
+            return _NOTHING
+        pending = batch.stored.records_at(header.pending_erasure)
+        selected = set(batch.stored.records) if header.expires_at <= own_time(db) else pending
+        return self._erase(db, batch, selected, pending, is_paused)
+
+    def _erase(
+        self,
+        db: Connection,
+        batch: ExpiringBatch,
+        selected: set[RecordKey],
+        pending: set[RecordKey],
+        is_paused: Callable[[str], bool] | None = None,
+        latest_check: int | None = None,
+    ) -> ErasedRecords:
+        header, all_records = batch.header, set(batch.stored.records)
         held, held_by_others = find_held(db, batch, self._open, lock=True)
         if is_paused:
             selected = selected.difference(
@@ -72,14 +101,18 @@ class Eraser:
         remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
         if remaining:
             remaining = reachable(remaining, batch.internal_references())
-        erased = selected - remaining
+        erased, now = selected - remaining, own_time(db)
         jobs = [
             entry for job in header.after_delete or () for entry in _add_jobs(db, batch, AfterDelete(**job), erased)
         ]
-        if erased:
-            changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
+        next_check = _next_check(header.expires_at, now, has_pending=bool(pending - erased))
         batch.stored.remove(
-            erased, held=len(held | (selected - erased)), held_by_other_tenants=len(held_by_others), **changes
+            erased,
+            held=len(held | (selected - erased)),
+            held_by_other_tenants=len(held_by_others),
+            pending_erasure=batch.stored.addresses(pending - erased) or None,
+            due_at=min(next_check, latest_check or next_check),
+            **({"erased": header.erased + len(erased), "erased_at": now} if erased else {}),
         )
         return ErasedRecords(erased, selected & held, selected & held_by_others, selected - erased - held, jobs)
 
@@ -101,6 +134,13 @@ class Eraser:
             policy = self._known.in_database(header.policy, self._target)
             self._graphs[key] = resolve_archive(db, policy, header.swept_table, stored.parts)
         return ExpiringBatch(db, header, stored, self._graphs[key])
+
+
+def _next_check(expires_at: int, now: int, *, has_pending: bool) -> int:
+    """Return when a worker should next examine the records that stay in a batch."""
+    if expires_at <= now:
+        return now + RECHECK_US
+    return min(expires_at, now + RECHECK_US) if has_pending else expires_at
 
 
 def _add_jobs(

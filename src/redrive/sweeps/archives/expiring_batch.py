@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import product
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, FromClause
@@ -327,10 +328,10 @@ class ExpiringBatch:
 
     # References
 
-    def needed_by_earlier_batches(self) -> set[RecordKey]:
+    def needed_by_earlier_batches(self, *conditions: Test) -> set[RecordKey]:
         """Return the records that a row of an earlier batch refers to. A later row can only refer to a reused key."""
         needed: set[RecordKey] = set()
-        is_earlier = _is_in_batch(ARCHIVE.c.number < self.header.number)
+        is_earlier = _is_in_batch(sa.and_(ARCHIVE.c.number < self.header.number, *conditions))
         for relation in self._relations:
             for link in relation.node.incoming:
                 archive = self._resolved.archives[link.table]
@@ -389,7 +390,9 @@ def has_moved_records(db: Connection, rows: Rows, notations: Sequence[str]) -> b
     is_other = _is_in_batch(sa.and_(ARCHIVE.c.policy == rows.policy.name, ARCHIVE.c.tenant.not_in(notations)))
     is_own = rows.conditions.tenant_of(parent, path) == rows.conditions.tenant
     query = sa.select(any_row(parent, is_own, has_archived_referrer(graph, archive, link, parent, is_other)))
-    names = (name for name in notations if fits_type(name, rows.conditions.tenant.type))
+    names = {name for name in notations if fits_type(name, rows.conditions.tenant.type)}
+    if isinstance(rows.conditions.tenant.type, sa.Uuid):  # PostgreSQL rejects some notations
+        names = {str(UUID(name)) for name in names}
     return any(db.scalar(query, rows.parameters(Scope(name, 0))) for name in names)
 
 

@@ -9,7 +9,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.domain.units import HOUR
 from redrive.sweeps.archive_storage.archive_store import check_upgraded
 from redrive.sweeps.archives.archive_report import batch_conditions
 from redrive.sweeps.archives.claims import claim, next_due
@@ -20,8 +19,6 @@ from redrive.sweeps.database.tables import own_time
 from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.selection.target import SweptDatabase
 
-RECHECK_US: Final = HOUR
-"""The interval at which held records are examined again."""
 BATCHES_PER_TURN: Final = 100
 """The batches that share a log line. The relay then checks their ``after_delete`` jobs together."""
 _log = logging.getLogger("redrive.cleanup.erasures")
@@ -79,14 +76,15 @@ class ArchiveExpiry:
         """Erase a claimed batch, unless its undo period has been extended since. Return the number of records."""
         policy, is_paused = self._policy, self._pauses.covers if self._pauses.tenants else None
         with self._target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
-            now = own_time(db)
-            expired = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.expires_at <= now)
-            if (header := db.execute(expired.with_for_update()).first()) is None:
+            is_due = (ARCHIVE.c.expires_at <= own_time(db)) | ARCHIVE.c.pending_erasure.is_not(None)
+            query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, is_due)
+            if (header := db.execute(query.with_for_update()).first()) is None:
                 return 0
-            return len(self._eraser.erase(db, header, is_paused=is_paused, due_at=now + RECHECK_US).erased)
+            return len(self._eraser.expire(db, header, is_paused).erased)
 
 
 def extend_undo_period(db: Connection, sweep: str, tenants: Collection[str] | None, until_at: int) -> None:
     """Keep a sweep's remaining records until at least ``until_at``. Waits for a batch that is being erased."""
     ends_earlier = *batch_conditions(sweep, tenants), ARCHIVE.c.records > 0, ARCHIVE.c.expires_at < until_at
-    db.execute(sa.update(ARCHIVE).where(*ends_earlier).values(expires_at=until_at, due_at=until_at, held=0))
+    due_at = sa.case((ARCHIVE.c.pending_erasure.is_(None), sa.literal(until_at, sa.BigInteger)), else_=ARCHIVE.c.due_at)
+    db.execute(sa.update(ARCHIVE).where(*ends_earlier).values(expires_at=until_at, due_at=due_at, held=0))

@@ -34,6 +34,8 @@ class _RowLookup(NamedTuple):
     keys: set[_Values]
     is_owned: bool
     """Whether the rows depend on the requested row. Only then are the rows that refer to them included too."""
+    is_partial: bool = False
+    """Whether the keys were read from archived parents, so that those of live parents are missing."""
 
 
 class KeySearch:
@@ -57,7 +59,7 @@ class KeySearch:
 
     @property
     def unsearched_tables(self) -> set[str]:
-        """The archived tables without a known reference to the key, or with rows that lack a searched column."""
+        """The archived tables without a known reference to the key, or with rows that a search may have missed."""
         return {_table_of(part) for part in self._parts if part not in self._searched or part in self._incomplete}
 
     def run(self, table: str, key: Mapping[str, Any]) -> bool:
@@ -74,10 +76,13 @@ class KeySearch:
             hint = f"its columns are {', '.join(sorted(columns))}"
             raise InvalidInput(f"the key names a column that {table} does not have", param="key", hint=hint)
         lookups = [_RowLookup(table, tuple(key), {tuple(map(_comparable, key.values()))}, is_owned=True)]
-        visited: dict[tuple[str, tuple[str, ...], bool], set[_Values]] = {}
+        visited: dict[tuple[str, tuple[str, ...], bool, bool], set[_Values]] = {}
         for lookup in lookups:  # grows while it is read
-            kind = lookup.table, lookup.columns, lookup.is_owned
+            kind = lookup.table, lookup.columns, lookup.is_owned, lookup.is_partial
             new_keys = {values for values in lookup.keys - visited.get(kind, set()) if None not in values}
+            if lookup.is_partial:  # only a row that was archived with its parent cannot have a live one
+                parts = self._parts_of(lookup.table)
+                self._incomplete.update(part for part in parts if set(part.layout.link) != set(lookup.columns))
             if new_keys:
                 visited.setdefault(kind, set()).update(new_keys)
                 lookups += self._search(lookup._replace(keys=new_keys))
@@ -98,13 +103,14 @@ class KeySearch:
         for link, is_owned in self._links_to(lookup.table) if lookup.is_owned else ():
             referring = {referred: column for column, referred in link.pairs}
             if set(lookup.columns) <= set(referring):  # the referred row need not be in the archive
-                yield _RowLookup(link.table, tuple(referring[name] for name in lookup.columns), lookup.keys, is_owned)
+                columns = tuple(referring[name] for name in lookup.columns)
+                yield lookup._replace(table=link.table, columns=columns, is_owned=is_owned)
                 continue
             keys: set[_Values] = set()
             for part, numbers in matches.items():
                 rows = self._with_current_tenant(part, link.referred, self._read(part, link.referred))
                 keys.update(rows[number] for number in numbers if number in rows)
-            yield _RowLookup(link.table, link.columns, keys, is_owned)
+            yield _RowLookup(link.table, link.columns, keys, is_owned, is_partial=True)
 
     def _matching(self, lookup: _RowLookup, values: set[_Values]) -> set[_Values]:
         """Return the keys, and the ``values`` that equal one as text or by the live columns' types and collations."""

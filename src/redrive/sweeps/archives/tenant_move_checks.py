@@ -1,14 +1,19 @@
-"""Refuse to move a tenant's archives to a key that no tenant has, or away from an open legal hold."""
+"""Refuse to move a tenant's archives to a key that no tenant has, or away from its live rows or an open legal hold."""
 
 import shlex
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from typing import Any
+from uuid import UUID
 
 import sqlalchemy as sa
 
 from redrive.errors import Conflict, InvalidInput
 from redrive.sweeps.archives.tenant_kinds import ColumnName, TenantSchema, column_at, fits_type
 from redrive.sweeps.catalog.graph import Graph, Node, Protection
-from redrive.sweeps.catalog.schema import build_graph
+from redrive.sweeps.catalog.joins import join_condition
+from redrive.sweeps.catalog.links import tenant_path
+from redrive.sweeps.catalog.schema import build_graph, hold_declarations
 from redrive.sweeps.database.columns import TEXT, any_row, parameter, read, table_clause
 from redrive.sweeps.database.identifiers import normalized_id_sql, uuid_notations
 from redrive.sweeps.legal_holds.holds import applies_to, has_hold_flag, open_holds
@@ -24,11 +29,52 @@ def check_new_key(schema: TenantSchema, policy_name: str, key: str) -> None:
             raise InvalidInput(message, param="new", hint="write the key as that column stores it")
         is_referred = isinstance(policy.tenant, Via) and catalog.is_unique(own[0], [own[1]])
         for table, name in sorted(schema.referred_keys(own) | ({own} if is_referred else set())):
-            column = table_clause(table, catalog.columns(table)).c[name]
-            is_listed = sa.exists().where(sa.cast(column, TEXT).in_([key, *uuid_notations(key)]))
-            if not catalog.db.scalar(sa.select(is_listed)):
+            if not _contains(schema, (table, name), key):
                 hint = "check the key; if it is right, commit that row first"
                 raise InvalidInput(f"{table} has no row whose {name} is {key!r}", param="new", hint=hint)
+
+
+def refuse_live_rows(schema: TenantSchema, policy_name: str, old: str) -> None:
+    """Raise :class:`Conflict` if a policy's table has rows of ``old``, which may then be another customer."""
+    catalog = schema.catalog
+    for policy in (policy for policy, _ in schema.located if policy.name == policy_name):
+        if (path := tenant_path(catalog, policy)) is None:
+            continue
+        names = [policy.table, *(link.parent for link in path.links)]
+        tables = [table_clause(name, catalog.columns(name)).alias() for name in names]
+        joins = map(join_condition, path.links, tables, tables[1:])
+        if catalog.db.scalar(sa.select(sa.exists().where(*joins, _equals_key(tables[-1].c[path.column], old)))):
+            hint = "check the key; if it is right, first commit the change that gives those rows their new tenant"
+            raise Conflict(f"{policy.table} still has rows of tenant {old!r}", param="old", hint=hint)
+
+
+def is_in_use(schema: TenantSchema, policies: Collection[str], key: str) -> bool:
+    """Return whether a key is in the tenant column of one of some policies, their tables of tenants or their holds."""
+    columns: list[ColumnName] = []
+    for policy, own in (entry for entry in schema.located if entry[0].name in policies):
+        sources = (source.holds for source in hold_declarations(policy))
+        columns += [own, *sorted(schema.referred_keys(own))]
+        columns += [(holds.table, holds.tenant) for holds in sources if isinstance(holds, Holds) and holds.tenant]
+    return any(_contains(schema, column, key) for column in dict.fromkeys(columns))
+
+
+def _contains(schema: TenantSchema, column: ColumnName, key: str) -> bool:
+    catalog, (table, name) = schema.catalog, column
+    if not catalog.has_columns(table, [name]):  # a removed policy's hold table may have been dropped
+        return False
+    is_listed = sa.exists().where(_equals_key(table_clause(table, catalog.columns(table)).c[name], key))
+    return bool(catalog.db.scalar(sa.select(is_listed)))
+
+
+def _equals_key(column: sa.ColumnElement[Any], key: str) -> sa.ColumnElement[bool]:
+    """Compare as text, because a rename may change only the case. Comparing by type as well lets an index serve."""
+    is_equal = sa.cast(column, TEXT).in_([key, *uuid_notations(key)])
+    with suppress(ValueError):
+        if isinstance(column.type, sa.Integer) and abs(int(key)) < 2**63:
+            return is_equal & (column == sa.literal(int(key), sa.BigInteger))
+        if isinstance(column.type, sa.Uuid):
+            return is_equal & (column == sa.literal(UUID(key), sa.Uuid))
+    return is_equal
 
 
 def _is_stored_exactly(key: str, column_type: object) -> bool:

@@ -5,7 +5,7 @@ Expiry, erasure and restore lock a batch's row, which orders them with a move.
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from uuid import UUID
@@ -20,12 +20,13 @@ from redrive.sweeps.archive_storage import outbox
 from redrive.sweeps.archive_storage.archive_store import check_upgraded
 from redrive.sweeps.archives.known_policies import KnownPolicies
 from redrive.sweeps.archives.tenant_kinds import TenantKinds, TenantSchema
-from redrive.sweeps.archives.tenant_move_checks import check_new_key, refuse_open_holds
+from redrive.sweeps.archives.tenant_move_checks import check_new_key, is_in_use, refuse_live_rows, refuse_open_holds
 from redrive.sweeps.archives.withheld_jobs import withhold_enqueued
 from redrive.sweeps.database.archive_tables import ARCHIVE
 from redrive.sweeps.database.guard import stop_batches
 from redrive.sweeps.database.identifiers import uuid_notations
 from redrive.sweeps.database.tables import PARTITION, earlier_format_error
+from redrive.sweeps.policies.policy import RetentionPolicy
 from redrive.sweeps.policies.scope import ALL_ROWS, NO_TENANT
 from redrive.sweeps.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
 
@@ -88,14 +89,7 @@ class TenantMove:
                 param="policies",
                 hint=f"pass --policy for each policy whose tenant has moved, among: {choices}",
             )
-        for target in targets:
-            with target.read_transaction() as db:
-                schema = TenantSchema.read(db, every_policy)
-                for name in self._records.get(target, ()):
-                    check_new_key(schema, name, new)
-                for policy in known.configured.values():
-                    if known.database_of(policy.name) is target:
-                        refuse_open_holds(schema, policy, names, old, new)
+        self._check_live_data(known, targets, every_policy, names, old, is_new_known=bool(existing))
         self.preview = TenantMoveReport(
             old=old,
             new=new,
@@ -104,6 +98,37 @@ class TenantMove:
             existing_records=existing.total(),
             shared_policies=tuple(sorted(shared)),
         )
+
+    def _check_live_data(
+        self,
+        known: KnownPolicies,
+        targets: Iterable[SweptDatabase],
+        every_policy: list[RetentionPolicy],
+        moved: Collection[str],
+        old: str,
+        *,
+        is_new_known: bool,
+    ) -> None:
+        """Refuse the keys that the swept databases contradict, because a mistyped one leaks or unprotects records."""
+        new, has_live_table = self._new, False
+        archiving = {name for counts in self._records.values() for name in counts}
+        for target in targets:
+            with target.read_transaction() as db:
+                schema = TenantSchema.read(db, every_policy)
+                for name in self._records.get(target, ()):
+                    check_new_key(schema, name, new)
+                    refuse_live_rows(schema, name, old)
+                for policy in known.configured.values():
+                    if known.database_of(policy.name) is target:
+                        refuse_open_holds(schema, policy, moved, old, new)
+                # If the archived row is the tenant's own, no live row can have its new key.
+                columns = (column for policy, column in schema.located if policy.name in archiving)
+                has_live_table |= any(not schema.catalog.is_unique(table, [name]) for table, name in columns)
+                if archiving and not is_new_known:
+                    is_new_known = is_in_use(schema, {*archiving, *known.configured}, new)
+        if has_live_table and not is_new_known:
+            hint = "check the key; if it is right, declare the table of tenants in references, or commit a row first"
+            raise InvalidInput(f"no live row, archive or legal hold has the tenant {new!r}", param="new", hint=hint)
 
     def run(self, ledger: Ledger) -> TenantMoveReport:
         """Move the records, in one transaction per database, and withhold the jobs of the rows that are gone."""

@@ -99,6 +99,8 @@ class _Draft:
         self._has_guessed_set_null = False
         self._proposed_keys: dict[str, dict[ForeignKey, str]] = {}
         """For each table that the draft can delete from, the proposed references to it and their declarations."""
+        self._ambiguous_references: dict[str, None] = {}
+        """The declarations of columns that fit several tables. A wrong one would make archives fail to restore."""
         self._optional_tenants: dict[str, None] = {}
         """Nullable tenant columns. Clearing one could share a row with every tenant, so the draft leaves the choice."""
         self._options: dict[str, Any] = {}
@@ -255,13 +257,7 @@ class _Draft:
                 advice = "With their entry below, any open hold keeps all rows of its tenant."
             self._add_comment(f"REVIEW: a sweep may DELETE rows despite the holds on {table} ({holds}). {advice}")
         value = _one_or_list(sources) if sources else False
-        links = dict(possible_owners(self._catalog, rows.graph, [self._table])) if rows else {}
-        for _, message, hint in unlinked_holds(self._catalog, rows.graph, links) if rows else ():
-            self._add_comment(f"REVIEW: this policy cannot run yet: {message} ({hint})")
-        for owner in list(dict.fromkeys(chain(ancestors(self._catalog, [self._table]), *links.values())))[1:]:
-            if columns := undeclared_columns(self._catalog, owner, self._policies):
-                self._add_comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
-                unclear_sources += [f"{owner}.{name}" for name in columns]
+        unclear_sources += self._review_owners(rows)
         if unclear_sources:
             self._add_comment(
                 f"REVIEW: check whether {', '.join(unclear_sources)} can hold these rows, then complete this option."
@@ -272,6 +268,18 @@ class _Draft:
         else:
             self._set_option("holds", False, 'No holds were recognised here. For a flag, use { column = "held" }.')
         return rows
+
+    def _review_owners(self, rows: Rows | None) -> list[str]:
+        """Point out the owners' holds that would not reach the rows, and return the columns that no policy declares."""
+        catalog, sources = self._catalog, list[str]()
+        links = dict(possible_owners(catalog, rows.graph, [self._table])) if rows else {}
+        for _, message, hint in unlinked_holds(catalog, rows.graph, links) if rows else ():
+            self._add_comment(f"REVIEW: this policy cannot run yet: {message} ({hint})")
+        for owner in list(dict.fromkeys(chain(ancestors(catalog, [self._table]), *links.values())))[1:]:
+            if columns := undeclared_columns(catalog, owner, self._policies):
+                self._add_comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
+                sources += [f"{owner}.{name}" for name in columns]
+        return sources
 
     def _review_narrower_holds(self, source: dict[str, Any]) -> None:
         """Point out a hold table's other nullable references, which may limit a hold to a part of the swept row."""
@@ -367,13 +375,14 @@ class _Draft:
     def _keys_to(self, table: str) -> list[ForeignKey]:
         """Return the known and the proposed references to a table, and note the proposed ones for the draft."""
         if table not in self._proposed_keys:
-            self._proposed_keys[table] = {
-                ForeignKey(link.table, link.columns, table, link.referred, "NO ACTION", enforced=False): declaration(
-                    link
-                )
-                for link in self._proposals.to(table)
-                if not self._is_hold_table(link.table)
-            }
+            self._proposed_keys[table] = {}
+            for link in (link for link in self._proposals.to(table) if not self._is_hold_table(link.table)):
+                candidates = [other for other in self._proposals.of(link.table) if other.columns == link.columns]
+                if candidates[1:]:
+                    self._ambiguous_references |= dict.fromkeys(map(declaration, candidates))
+                else:
+                    key = ForeignKey(link.table, link.columns, table, link.referred, "NO ACTION", enforced=False)
+                    self._proposed_keys[table][key] = declaration(link)
         return [*self._catalog.to(table), *self._proposed_keys[table]]
 
     def _is_listed_above(self, table: str, path: Sequence[str]) -> bool:
@@ -398,6 +407,12 @@ class _Draft:
             )
             self._options["references"] = lines
             self._lines += ["references = [", *(f"  {_to_toml(line)}," for line in lines), "]"]
+        if self._ambiguous_references:
+            self._add_comment(
+                "REVIEW: these columns fit several tables. Add the right line of each to references, or a sweep may "
+                "leave orphans:"
+            )
+            self._lines += [f"#   {_to_toml(line)}" for line in self._ambiguous_references]
 
     def _polymorphic_children(self) -> Iterator[dict[str, Any]]:
         """Yield a ``children`` entry for each polymorphic reference whose rows name the swept table."""

@@ -36,6 +36,8 @@ ARCHIVE: Final = Table(
     # The former keys, whose holds and pauses also apply. NULL until a batch of an earlier release has been migrated.
     Column("linked_tenants", JSON(none_as_null=True)),
     Column("held_by_other_tenants", Integer),  # among the held records
+    # The records that legal holds kept from an erasure, as returned by StoredBatch.addresses.
+    Column("pending_erasure", JSON(none_as_null=True)),
     Index("redrive_archive_sweep", "sweep", "number"),
     Index("redrive_archive_tenant", "tenant", "sweep", "number"),
     Index("redrive_archive_erase", "policy", "due_at"),

@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 from redrive.domain.units import HOUR
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
 from redrive.sweeps.archive_storage.outbox import WRITTEN_AT
-from redrive.sweeps.archives.expiry import RECHECK_US
+from redrive.sweeps.archives.erasure import RECHECK_US
 from redrive.sweeps.archives.expiry_pauses import ExpiryPauses
 from redrive.sweeps.database.archive_tables import ARCHIVE, OUTBOX
 from redrive.sweeps.database.tables import own_time

@@ -61,7 +61,8 @@ class RestoreConflict(Record):
     """The table in which the conflict arose."""
     kind: str
     """``key_reused``, ``unique_violation``, ``parent_missing``, ``parent_replaced``, ``other_tenant``,
-    ``table_dropped``, ``column_dropped``, ``column_added``, ``value_changed``, ``row_added`` or ``rejected``."""
+    ``table_dropped``, ``column_dropped``, ``column_added``, ``value_changed``, ``row_added``, ``rejected`` or
+    ``erasure_requested``."""
     detail: str
     hint: str = ""
     """The action or option that resolves the conflict."""
@@ -252,8 +253,10 @@ class Restore:
         if header is None:
             return totals
         use_exact_text(db)
-        stored, conflicts = StoredBatch(db, archive), dict[RecordKey, ConflictCause]()
-        pages, skips = list(stored.pages()), self._options.triggers == "skip"
+        stored = StoredBatch(db, archive)
+        erasure = ConflictCause(header.swept_table, ConflictKind.ERASURE_REQUESTED, "a legal hold delayed its erasure")
+        conflicts = dict.fromkeys(stored.records_at(header.pending_erasure), erasure)
+        pages, skips = list(stored.pages(without=conflicts)), self._options.triggers == "skip"
         triggers = self._checked_triggers(db, (self._options.current_layout(part.layout) for part in stored.parts))
         restore_page = partial(self._restore_page, db, header, stored, totals, bool(triggers.fired) and not skips)
         with triggers.skipped() if skips else nullcontext():

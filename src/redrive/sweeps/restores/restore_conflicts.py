@@ -18,6 +18,7 @@ class ConflictKind(enum.StrEnum):
     VALUE_CHANGED = "value_changed"
     ROW_ADDED = "row_added"
     REJECTED = "rejected"
+    ERASURE_REQUESTED = "erasure_requested"
 
 
 SKIP_HINT: Final = "pass --triggers skip"
@@ -33,6 +34,7 @@ _HINTS: Final = {
     ConflictKind.VALUE_CHANGED: "give the column a type that can store the archived value",
     ConflictKind.ROW_ADDED: SKIP_HINT,
     ConflictKind.REJECTED: "change the constraint or column type to accept the archived row, or correct --value",
+    ConflictKind.ERASURE_REQUESTED: "if the hold's case needs the record, read it with: redrive sweep export SWEEP",
 }
 
 
