@@ -98,6 +98,7 @@ DEAD = ("dead", "planned", "halted")
 WITHDRAWALS = {
     "cancel": ("job event", UNFINISHED, lambda work: work.app.cancel(work.id, **WHY)),
     "bulk_cancel": ("job event", UNFINISHED, lambda work: work.app.cancel([work.id], **WHY)),
+    "filter_cancel": ("job event", ("planned", "halted"), lambda work: work.app.cancel(tenant="acme", **WHY)),
     "batch_cancel": ("job", UNFINISHED + DEAD, lambda work: work.batch.cancel(**WHY)),
     "replace": ("job", PENDING, lambda work: work.merge(if_pending="replace")),
     "debounce": ("job", PENDING, lambda work: work.merge(debounce="1s")),
@@ -154,6 +155,7 @@ def test_backfill_sends_an_event_after_subscribing_again_even_if_the_reason_is_r
     "sqlite-batch_cancel-job-dead",
     "postgres-batch_cancel-job-planned",
     "sqlite-cancel-event-running",
+    "filter_cancel-job-planned",
     "sqlite-unsubscribe-event-halted",
 )
 def test_withdrawn_work_never_runs_again(rig, way, kind, state):
@@ -227,8 +229,8 @@ def closed_in_audit_log(app):
 @pytest.mark.full_except("sqlite-handler", "postgres-redrive")
 def test_filter_cancels_a_running_replay_and_reports_the_other_dead_letters(rig, monkeypatch, by):
     monkeypatch.setattr("redrive.operations.bulk.candidates._SEARCH_SIZE", 3)
-    planned, unplanned, *replayed = rig.dead(range(10))
-    rig.replay(planned, start=False)
+    expired, unplanned, *replayed = rig.dead(range(10))
+    rig.harness.pass_time(rig.app.plans.show(rig.replay(expired, start=False)).expires_at - rig.harness.now)
     replay = rig.replay(*replayed, canary=1)
     rig.step()
     selection = {by: "job" if by == "handler" else replay}
@@ -239,7 +241,7 @@ def test_filter_cancels_a_running_replay_and_reports_the_other_dead_letters(rig,
     )
     assert report.skipped == ({"dead": 2} if by == "handler" else {})
     assert rig.drain() == []
-    assert {letter.delivery for letter in rig.app.operations.dead_letters().items} == {planned, unplanned}
+    assert {letter.delivery for letter in rig.app.operations.dead_letters().items} == {expired, unplanned}
     assert closed_in_audit_log(rig.app) == sorted(replayed[1:])
 
 

@@ -45,8 +45,8 @@ def cancel(
     """Cancel deliveries, dead letters or a replay permanently.
 
     IDs, --key and --event-id select work in any state, including its dead letters and corrections. Other filters select
-    unfinished deliveries, and the dead letters that a running or halted replay has yet to send. The command asks for
-    confirmation, keeps the history, and reports the matching dead letters that it leaves.
+    unfinished deliveries, and the dead letters that a planned, running or halted replay has yet to send. The command
+    asks for confirmation, keeps the history, and reports the matching dead letters that it leaves.
 
     A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled. The
     unsent deliveries of a cancelled replay remain dead letters.

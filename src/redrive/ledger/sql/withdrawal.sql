@@ -23,15 +23,15 @@ CROSS JOIN LATERAL (SELECT d.seq, d.destination, d.event_seq FROM {schema}.deliv
 WHERE d.destination <> '' OR (SELECT m.seq FROM {schema}.batch_member m WHERE m.seq = d.seq LIMIT 1) IS NOT NULL
 
 -- name: withdrawal_unsent
--- The ID of each running or halted replay that has yet to send a dead letter, or a copy of it. $1 seqs $2 now
+-- The ID of each replay that can still run and has yet to send a dead letter, or a copy of it. $1 seqs $2 now
 SELECT i.seq, NULL, r.redrive_id FROM {schema}.redrive_item i CROSS JOIN {schema}.redrive r
 WHERE i.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
   AND i.state || '' = 'to_go' AND r.redrive = i.redrive + 0
-  AND (r.state = 'releasing' OR (r.state = 'halted' AND (r.second_person = 0 OR r.expires_at > $2::bigint)))
+  AND {replay_can_run}
 UNION ALL
 SELECT NULL, i.original, r.redrive_id FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
 WHERE r.selection LIKE '%"copies": true%' AND i.redrive = r.redrive AND i.state || '' IN ('to_go', 'under_way')
-  AND (r.state = 'releasing' OR (r.state = 'halted' AND (r.second_person = 0 OR r.expires_at > $2::bigint)))
+  AND {replay_can_run}
 
 -- name: withdrawal_held
 -- The open dead letters whose last hold no operator released. A withdrawn delivery is in a later generation than its

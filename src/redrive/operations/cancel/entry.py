@@ -46,8 +46,8 @@ class CancelMixin(OperationHost):
         """Cancel deliveries, dead letters or a replay permanently. Their history is kept.
 
         Pass IDs or at least one filter. IDs, ``key`` and ``event_id`` select work in any state, including its dead
-        letters and corrections. Other filters select unfinished deliveries, and the dead letters that a running or
-        halted replay has yet to send. The other matching dead letters are counted in ``skipped``.
+        letters and corrections. Other filters select unfinished deliveries, and the dead letters that a planned,
+        running or halted replay has yet to send. The other matching dead letters are counted in ``skipped``.
 
         A running delivery is cancelled when its attempt ends, unless the attempt succeeds. Changes are committed in
         batches, so repeat an interrupted call to finish it.
