@@ -230,3 +230,22 @@ def test_client_exports_corrects_resends_and_replays_to_another_queue(
             app.releases._step(plan.id)
     published = {message.body: message.origin["queue"] for message in queues.publish().values()}
     assert published == {b"moved": "spare", b"\xfe": "orders", b"resent": "orders"}
+
+
+@pytest.mark.slow
+def test_repeating_a_paused_resend_selects_none_of_its_messages(queues):
+    app, messages = queues.app, (queues.fail(b"first"), queues.fail(b"second"))
+
+    def finish(plan):
+        queues.publish(plan)
+        queues.outlast_watch("orders")
+
+    replay = queues.start(ORDERS)
+    finish(replay)
+    queues.publish(replay)
+    resend = app.resend(messages, canary=1, reason="lost", attended=True).id
+    finish(resend)
+    app.releases.halt(resend, reason="too fast")
+    queues.publish(resend)
+    assert app.plans.show(resend).delivered == 1
+    assert app.preview_resend(messages).left_out == {"elsewhere": 2}

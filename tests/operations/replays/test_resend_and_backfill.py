@@ -116,6 +116,21 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario
 
 
 @pytest.mark.slow
+def test_repeating_a_paused_resend_selects_none_of_its_events(scenario: ConsoleRig) -> None:
+    publish_and_deliver(scenario, 6)
+    plan, releases = start_plan(scenario, CRM), scenario.app.releases
+    releases._step(plan)
+    assert scenario.work() == 2
+    releases.halt(plan, reason="too fast")
+    releases._step(plan)
+    assert scenario.app.plans.show(plan).delivered == 2
+    preview = scenario.app.preview_resend(**CRM)
+    assert (preview.selected, list(preview.left_out)) == (0, ["elsewhere"])
+    releases.end(plan, reason="start again")
+    assert scenario.app.preview_resend(**CRM).selected == 6
+
+
+@pytest.mark.slow
 def test_resending_delivered_webhooks_halts_when_the_initial_trial_batch_fails(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 6)
     plan = start_plan(scenario, CRM)

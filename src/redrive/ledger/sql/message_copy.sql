@@ -39,9 +39,10 @@ WHERE reason IS NOT NULL OR (published_at <= watched_until AND NOT EXISTS (
 ORDER BY dead_letter LIMIT $2::bigint
 
 -- name: copy_pending
--- The originals that a plan may still copy. $1 redrive to exclude $2 now
+-- The originals of the plans that can still run, including those already copied, as in resend_planned.
+-- $1 redrive to exclude $2 now
 SELECT i.original FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
-WHERE r.selection LIKE '%"copies": true%' AND r.redrive <> $1::bigint AND i.redrive = r.redrive AND i.state = 'to_go'
+WHERE r.selection LIKE '%"copies": true%' AND r.redrive <> $1::bigint AND i.redrive = r.redrive AND i.state <> 'skipped'
   AND {replay_can_run}
 
 -- name: copy_in_flight

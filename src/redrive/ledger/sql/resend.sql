@@ -29,10 +29,12 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint AND i.state = 'to_go
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: resend_planned
--- The unfinished items of resends that can still run. $1 redrive to exclude $2 now
+-- The items of resends that can still run. They include those already resent, or repeating a paused resend would select
+-- only those. A backfill's finished item was a first delivery, so it can be resent. $1 redrive to exclude $2 now
 SELECT i.event, i.destination
 FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
-WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'under_way') AND r.redrive <> $1::bigint
+WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND r.redrive <> $1::bigint
+  AND (i.state IN ('to_go', 'under_way') OR (i.original IS NOT NULL AND i.state <> 'skipped'))
   AND {replay_can_run}
 
 -- name: resend_unsent

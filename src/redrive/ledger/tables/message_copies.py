@@ -58,7 +58,7 @@ def in_flight(tx: Tx, besides: int = 0) -> set[str]:
 
 
 def claimed(tx: Tx, now: int, besides: int = 0) -> set[str]:
-    """Return the IDs of the messages that a plan is copying or may still copy, except in the plan ``besides``."""
+    """Return the IDs of the messages that are being copied or are in an unfinished plan other than ``besides``."""
     return in_flight(tx, besides) | {original for (original,) in tx.rows(sql("copy_pending"), (besides, now))}
 
 
