@@ -89,12 +89,17 @@ def releasable_count(
     return max(0, min(allowance, lookahead_allowance, progress.remaining))
 
 
-def exceeds_halt_threshold(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:
+def exceeds_halt_threshold(
+    lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0, expected: int = 0
+) -> bool:
     """Return whether a replay must halt because more than ``halt_percent`` of its finished deliveries failed.
 
     ``lately`` is the progress since the last start or resume, and ``canary`` is the size of the trial batch.
     ``watched`` counts messages returned to a broker. They can fail at once but succeed only after a waiting period, so
-    they are added to the total.
+    they are added to the total. ``expected`` counts the failures whose cause is marked as expected. They are ignored
+    unless most deliveries failed, because a new fault can raise the same error.
     """
     sample = min(canary or HALT_SAMPLE, HALT_SAMPLE)
-    return lately.ended >= sample and lately.failed * 100 > halt_percent * (lately.ended + watched)
+    total = lately.ended + watched
+    failed = lately.failed if 2 * lately.failed > total else lately.failed - expected
+    return lately.ended >= sample and failed * 100 > halt_percent * total

@@ -335,6 +335,14 @@ SELECT i.state, i.why, count(*), max(i.at) FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
+-- name: replay_expected
+-- Count the last items that failed again, and those of them whose new cause is expected. An imported message fails
+-- again as a new delivery. $1 redrive $2 failed since $3 limit
+SELECT count(*), count((SELECT {matching_mark} FROM {schema}.dead_letter l WHERE l.seq = i.seq ORDER BY l.generation DESC LIMIT 1))
+FROM (SELECT coalesce((SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = u.seq), u.seq) AS seq
+      FROM {schema}.redrive_item u WHERE u.redrive = $1::bigint AND u.state = 'failed' AND u.at >= $2::bigint
+      ORDER BY u.dead_letter DESC LIMIT $3::bigint) i
+
 -- name: replay_first_failed
 -- The delivery of the first item that failed again. $1 redrive
 SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' ORDER BY dead_letter LIMIT 1

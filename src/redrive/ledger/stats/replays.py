@@ -19,6 +19,8 @@ from redrive.ledger.tx import Tx
 
 _HALT_REPORTED_US: Final = 7 * DAY
 _MAX_PLANS_READ: Final = 1_000
+_EXPECTED_SAMPLE: Final = 200
+"""Number of a replay's failures that each step compares with the expected causes."""
 
 
 class QueuedGroup(NamedTuple):
@@ -109,6 +111,12 @@ def count_unstarted(tx: Tx, view: ReplayView) -> tuple[int, int]:
 def count_watched(tx: Tx, view: ReplayView, progress: ReplayProgress) -> int:
     """Count the imported messages that a replay has published again and that may still fail."""
     return tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
+
+
+def count_expected(tx: Tx, view: ReplayView, since_resume: ReplayProgress) -> int:
+    """Count the failures since a replay's last resume whose cause is expected. Many are judged by the last ones."""
+    sampled, expected = tx.rows(sql("replay_expected"), (view.number, view.decided_at or 0, _EXPECTED_SAMPLE))[0]
+    return since_resume.failed * expected // sampled if sampled else 0
 
 
 class ReplayAllowance(NamedTuple):

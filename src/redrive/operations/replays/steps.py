@@ -5,6 +5,7 @@ twice.
 """
 
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain import limits
@@ -64,14 +65,19 @@ def advance_replay(tx: Tx, now: int, replay_id: str, scanner: Scanner, ledger: L
     since_resume = progress.since(*resumed_from)
     watched_imports = replays.count_watched(tx, view, progress)
     bucket_full_ns, pause_s, has_more = view.full_ns, POLL_INTERVAL_S if progress.remaining else _IDLE_POLL_S, False
-    if view.state is ReplayState.RELEASING and progress.remaining:
+    is_releasing = view.state is ReplayState.RELEASING and progress.remaining
+    halt_reason = _halt_reason(tx, view, since_resume, watched_imports) if is_releasing else None
+    if is_releasing and halt_reason is None:
         progress, reached, bucket_full_ns, pause_s, has_more = _release_more(
             tx, now, view, progress, since_resume, reached, watched_imports, scanner, ledger
         )
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
         tx.run(sql("replay_progress"), (view.number, bucket_full_ns, reached, *counts, *resumed_from))
-    _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
+    if halt_reason is not None:
+        halt(tx, now, view, SYSTEM_ACTOR, halt_reason)
+    elif view.state in (ReplayState.RELEASING, ReplayState.HALTED) and not (progress.remaining or progress.in_flight):
+        _complete(tx, now, view, progress)
     if view.state in _STOPPED_STATES and progress.in_flight and any(replays.count_unstarted(tx, view)):
         withdraw_unstarted(tx, now, replay_id=replay_id)  # a worker returned a delivery unstarted after the halt
     outcomes = {name: getattr(progress, name) - getattr(view.progress, name) for name in REPLAY_OUTCOMES}
@@ -113,11 +119,7 @@ def _release_more(
     tokens = limits.available_tokens(bucket_full_ns, interval_ns, burst, now)
     allowance = replays.allowance(tx, now, view, progress, since_resume, watched_imports)
     allowed = allowance.size
-    release_count = (
-        0
-        if exceeds_halt_threshold(since_resume, view.canary, view.halt_percent, watched_imports)
-        else min(tokens, allowed, _BATCH_SIZE)
-    )
+    release_count = min(tokens, allowed, _BATCH_SIZE)
     has_more = allowed > release_count
     if release_count:
         rows, reached, is_last = allowance.select(tx, scanner, view, reached, release_count)
@@ -135,27 +137,21 @@ def _release_more(
     return _ReleaseProgress(progress, reached, bucket_full_ns, pause_s, has_more)
 
 
-def _complete_or_halt(
-    tx: Tx, now: int, view: ReplayView, progress: ReplayProgress, since_resume: ReplayProgress, watched_imports: int
-) -> None:
-    """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
-    if view.state not in (ReplayState.RELEASING, ReplayState.HALTED):
-        return
-    if not progress.remaining:
-        if not progress.in_flight:
-            tx.run(sql("replay_end"), (view.number, ReplayState.DONE, now))
-            reservations.advance(tx, now, replace(view, state=ReplayState.DONE))
-            counts = {name: count for name, count in progress._asdict().items() if name != "released"}
-            after = audit_facts(digest=view.digest, **counts)
-            append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
-    elif view.state is ReplayState.RELEASING and exceeds_halt_threshold(
-        since_resume, view.canary, view.halt_percent, watched_imports
-    ):
-        reason = (
-            f"{since_resume.failed:,} of {since_resume.ended + watched_imports:,} failed again, "
-            f"more than {view.halt_percent}%"
-        )
-        halt(tx, now, view, SYSTEM_ACTOR, reason)
+def _halt_reason(tx: Tx, view: ReplayView, since_resume: ReplayProgress, watched_imports: int) -> str | None:
+    """Return the reason to halt a replay in which too many deliveries have failed, or None."""
+    exceeds = partial(exceeds_halt_threshold, since_resume, view.canary, view.halt_percent, watched_imports)
+    if not (exceeds() and exceeds(replays.count_expected(tx, view, since_resume))):  # most steps need no query
+        return None
+    total = since_resume.ended + watched_imports
+    return f"{since_resume.failed:,} of {total:,} failed again, more than {view.halt_percent}%"
+
+
+def _complete(tx: Tx, now: int, view: ReplayView, progress: ReplayProgress) -> None:
+    tx.run(sql("replay_end"), (view.number, ReplayState.DONE, now))
+    reservations.advance(tx, now, replace(view, state=ReplayState.DONE))
+    counts = {name: count for name, count in progress._asdict().items() if name != "released"}
+    after = audit_facts(digest=view.digest, **counts)
+    append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
 
 
 def withdraw_unstarted(tx: Tx, now: int, *, replay_id: str) -> set[int]:
