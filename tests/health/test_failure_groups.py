@@ -26,6 +26,7 @@ from redrive.health.metrics import parse_metrics
 from redrive.health.overview import Overview
 from redrive.health.situation import HealthLevel, OverallStatus
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
 from redrive.operations.limits.scopes import scope_options
 from redrive.runtime.failure_counter import IDLE_RECHECK_US, FailureCounter
 
@@ -124,6 +125,28 @@ def test_another_tenants_success_is_no_evidence_of_a_fix(rig: ConsoleRig) -> Non
         wait(rig, 2 * MINUTE)
         work(rig, OK, 1, tenant=tenant)
         assert states(rig) == {"job": state}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("other_failure", [FATAL, BUG], ids=["replayed", "retried"])
+@pytest.mark.parametrize("tenants", ["aaaaaa", "abcdef"], ids=["one_tenant", "many_tenants"])
+def test_recovering_another_group_is_no_evidence_of_a_fix(
+    rig: ConsoleRig, tenants: str, other_failure: Outcome
+) -> None:
+    for tenant in tenants:
+        work(rig, FATAL, 1, tenant=tenant)
+    work(rig, replace(other_failure, location="shop.py:41 in load"), 1, tenant="a")
+    wait(rig, 2 * MINUTE)
+    if other_failure is FATAL:
+        recovery = rig.app.recover(location="shop.py in load", allow_in_doubt=True, reason="fixed", attended=True)
+        assert recovery.replay is not None
+        rig.app.releases._step(recovery.replay.id)
+    work(rig, OK)
+    report = json.dumps([["attempts", "job", "", "delivered ok", 1]])
+    rig.desk.ledger.transact_sync(lambda tx, now: tx.run(sql("work_counter_add"), (report, 0, now + SECOND)))
+    assert [(group.dead, group.state) for group in groups(rig)] == [(6, "failing")]
+    work(rig, OK, 1, tenant="a")
+    assert states(rig) == {"job": "recovered"}
 
 
 def test_older_failures_of_a_fixed_tenant_do_not_hide_a_failing_one(rig: ConsoleRig) -> None:

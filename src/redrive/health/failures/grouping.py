@@ -5,14 +5,14 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.failure_cause import without_line
+from redrive.domain.failure_cause import FailureCause, without_line
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.outcome import Category
 from redrive.domain.services import STILL_RUNNING
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.health.blockers.progress import STALLED_US
 from redrive.health.failures.records import FailureKind, FailureState, FailureTrend
-from redrive.ledger.stats.failures import FailureCount
+from redrive.ledger.stats.failures import FailureCount, Success
 
 MIN_DELIVERIES: Final = 5
 """Number of failed deliveries from which a failure is not an isolated one."""
@@ -107,7 +107,7 @@ class Group:
         self.tested_at: int | None = None
         self.partial = False
         self.only_other_work_succeeds = False
-        """Whether the successes since the last failure are of other event types or handlers than most failures."""
+        """Whether the successes since the last failure are of other event types, handlers or groups than its own."""
         self.main_tenants: list[TenantFailures] = []
         """The tenants with the most failed jobs, if successes were looked up."""
         self.state = FailureState.RETRYING
@@ -197,6 +197,28 @@ def is_most_of(group: Group, *, handlers: Container[str] = (), event_types: Cont
     """Return whether at least half of a group's deliveries have one of these handlers or event types."""
     counts = (count for count in group.own.counts if count.handler in handlers or count.event_type in event_types)
     return 2 * sum(count.waiting + count.dead for count in counts) >= group.own.waiting + group.own.dead
+
+
+def similar_successes(group: Group, successes: Iterable[Success]) -> list[Success]:
+    """Return the successes of a group's handlers, without those of deliveries that had failed with another cause.
+
+    Those show only that the other cause is fixed. Workers' reports include them, so only a later report counts.
+    """
+    causes = {
+        FailureCause.of(
+            count.handler, count.destination, None, count.category, count.status, count.error, count.location
+        )
+        for count in group.own.counts
+    }
+    similar, other_at = [], 0
+    for success in successes:
+        if success.handler not in group.handlers:
+            continue
+        if success.failed_with is None or success.failed_with in causes:
+            similar.append(success)
+        else:
+            other_at = max(other_at, success.at)
+    return [success for success in similar if success.tenant is not None or success.at > other_at]
 
 
 def assign_states(groups: Sequence[Group], now: int) -> None:

@@ -24,6 +24,7 @@ from redrive.health.failures.grouping import (
     count_by_tenant,
     is_most_of,
     list_event_types,
+    similar_successes,
     split_by_tenant,
     trend_of,
 )
@@ -197,31 +198,27 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
     """Look up each group's last success and passed test, and whether other deliveries succeeded while it failed."""
     if not groups:
         return
-    last_success: dict[tuple[str, str], int] = defaultdict(int)
     recent = read(partial(failures.recent_successes, tenant=tenant))
+    last_webhook: dict[str, int] = defaultdict(int)
     for success in recent:
-        is_webhook = success.handler == WEBHOOK
-        subject = (
-            (FailureKind.DESTINATION, success.destination) if is_webhook else (FailureKind.HANDLER, success.handler)
-        )
-        last_success[subject] = max(last_success[subject], success.at)
+        if success.handler == WEBHOOK:
+            last_webhook[success.destination] = max(last_webhook[success.destination], success.at)
 
     def look_up(tx: Tx, batch: Sequence[Group]) -> None:
         destinations = {group.key.subject for group in batch if group.key.kind is FailureKind.DESTINATION}
         evidence = failures.destination_successes(tx, destinations) if destinations else {}
         for group in filter(_has_telling_successes, batch):
             kind, name = group.key[:2]
-            succeeded_at = last_success[kind, name]
             if kind is FailureKind.DESTINATION:
                 delivered_at, tested_at = evidence[name]
-                succeeded_at = max(succeeded_at, delivered_at or 0)
+                succeeded_at = max(last_webhook[name], delivered_at or 0)
                 group.tested_at = tested_at if (tested_at or 0) > group.own.last_at else None
                 if group.key.category not in _UNSENT and succeeded_at > group.own.last_at:
                     group.only_other_work_succeeds = _only_other_types_succeed(tx, group)
-            elif kind is FailureKind.TENANT:
-                successes = [entry for entry in failures.recent_successes(tx, name) if entry.handler in group.handlers]
-                succeeded_at = max((success.at for success in successes), default=0)
-                fixed = {success.handler for success in successes if success.at > group.own.last_at}
+            else:
+                successes = failures.recent_successes(tx, name) if kind is FailureKind.TENANT else recent
+                succeeded_at = max((entry.at for entry in successes if entry.handler in group.handlers), default=0)
+                fixed = {entry.handler for entry in similar_successes(group, successes) if entry.at > group.own.last_at}
                 group.only_other_work_succeeds = not is_most_of(group, handlers=fixed)
             group.succeeded_at = succeeded_at or None
             group.partial = succeeded_at >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
@@ -233,26 +230,24 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
 
 def _add_main_tenants(tx: Tx, groups: Sequence[Group], recent: Sequence[Success]) -> None:
     """Add each main tenant's last success to the groups of handlers that have recent successes."""
-    parts = [
-        (group, tenant, backlog)
+    parts = {
+        group: split_by_tenant(group)
         for group in groups
         if group.key.kind is FailureKind.HANDLER and (group.succeeded_at or 0) >= group.own.first_at
-        for tenant, backlog in split_by_tenant(group).items()
-    ]
-    last_success = _latest_by_handler_and_tenant(recent)
-    if unproven := [
-        (tenant, backlog.seq)
-        for group, tenant, backlog in parts
-        if last_success.get((group.key.subject, tenant), 0) < backlog.last_at
-    ]:
-        last_success = _latest_by_handler_and_tenant([*recent, *failures.tenant_successes(tx, unproven)])
-    for group, tenant, backlog in parts:
-        group.main_tenants.append(TenantFailures(backlog, last_success.get((group.key.subject, tenant), 0)))
+    }
+    unproven = []
+    for group, backlogs in parts.items():
+        last_success = _latest_by_tenant(group, recent)
+        unproven += [(tenant, part.seq) for tenant, part in backlogs.items() if last_success[tenant] < part.last_at]
+    successes = [*recent, *failures.tenant_successes(tx, unproven)] if unproven else recent
+    for group, backlogs in parts.items():
+        last_success = _latest_by_tenant(group, successes)
+        group.main_tenants = [TenantFailures(part, last_success[tenant]) for tenant, part in backlogs.items()]
 
 
-def _latest_by_handler_and_tenant(successes: Sequence[Success]) -> dict[tuple[str, str | None], int]:
-    in_order = sorted(successes, key=lambda success: success.at)
-    return {(success.handler, success.tenant): success.at for success in in_order}
+def _latest_by_tenant(group: Group, successes: Sequence[Success]) -> defaultdict[str | None, int]:
+    in_order = sorted(similar_successes(group, successes), key=lambda success: success.at)
+    return defaultdict(int, {success.tenant: success.at for success in in_order})
 
 
 def _has_telling_successes(group: Group) -> bool:

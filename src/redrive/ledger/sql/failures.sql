@@ -202,13 +202,20 @@ SELECT x.destination_id, x.tenant, x.name FROM json_array_elements_text($1::text
 CROSS JOIN LATERAL (SELECT * FROM {schema}.destination x WHERE x.destination_id = j.value OFFSET 0) x
 
 -- name: failures_successes
--- The last success among the given deliveries, by handler, destination and tenant. $1 JSON array of seqs
-SELECT d.handler, d.destination, d.tenant, max(a.ended_at)
+-- The last success among the given deliveries, by handler, destination, tenant and the failure that preceded it, if any.
+-- Flag 128 marks a snooze. $1 JSON array of seqs
+SELECT d.handler, d.destination, d.tenant, max(a.ended_at),
+       f.category, f.status, CASE WHEN f.status IS NULL THEN f.excerpt END, f.location
 FROM json_array_elements_text($1::text::json) AS j (value)
-CROSS JOIN LATERAL (SELECT a.seq, a.ended_at FROM {schema}.attempt a
+CROSS JOIN LATERAL (SELECT a.seq, a.fence, a.ended_at FROM {schema}.attempt a
                     WHERE a.seq = j.value::bigint AND a.outcome IN ('delivered', 'no_op') OFFSET 0) a
 CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = a.seq OFFSET 0) d
-GROUP BY d.handler, d.destination, d.tenant
+LEFT JOIN LATERAL (
+  SELECT f.category, f.status, f.excerpt, f.location FROM {schema}.attempt f
+  WHERE a.fence > 1 AND f.seq = a.seq AND f.fence = (
+    SELECT max(n.fence) FROM {schema}.attempt n WHERE n.seq = a.seq AND n.fence < a.fence AND n.flags & 128 = 0)
+  OFFSET 0) f ON true
+GROUP BY 1, 2, 3, 5, 6, 7, 8
 
 -- name: failures_reported_successes
 -- When workers last reported a success, by handler and destination.

@@ -8,6 +8,7 @@ import json
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, Literal, NamedTuple
 
+from redrive.domain.failure_cause import FailureCause
 from redrive.domain.identity import compute_share_id, to_text
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.statements import sql
@@ -101,6 +102,8 @@ class Success(NamedTuple):
     destination: str
     tenant: str | None
     at: int
+    failed_with: FailureCause | None = None
+    """The cause of the delivery's last failure, if it did not succeed at once."""
 
 
 def share_range(tenant: str | None) -> tuple[int, int]:
@@ -182,8 +185,8 @@ def latest_success_at(tx: Tx, tenant: str | None) -> int | None:
 def recent_successes(tx: Tx, tenant: str | None, newest: int = _NEWEST) -> list[Success]:
     """Return the successes among the newest and the last replayed deliveries. For all tenants, add workers' reports."""
     replayed = [seq for (seq,) in tx.rows(sql("failures_replayed"), (_REPLAYS, _REPLAYED))]
-    rows = tx.rows(sql("failures_successes"), (json.dumps(_newest_seqs(tx, tenant, newest) + replayed),))
-    successes = [success for success in map(Success._make, rows) if tenant in (None, success.tenant)]
+    seqs = _newest_seqs(tx, tenant, newest) + replayed
+    successes = [success for success in _successes(tx, seqs) if tenant in (None, success.tenant)]
     return successes + reported_successes(tx) if tenant is None else successes
 
 
@@ -198,7 +201,15 @@ def reported_successes(tx: Tx) -> list[Success]:
 def tenant_successes(tx: Tx, failed_seqs: Sequence[tuple[str, int]]) -> list[Success]:
     """Return the successes among each (tenant, seq) pair's newest deliveries, and those enqueued around the seq."""
     seqs = [seq for (seq,) in tx.rows(sql("failures_tenant_samples"), (json.dumps(failed_seqs), _TYPE_SAMPLE))]
-    return list(map(Success._make, tx.rows(sql("failures_successes"), (json.dumps(seqs),))))
+    return _successes(tx, seqs)
+
+
+def _successes(tx: Tx, seqs: Sequence[int]) -> list[Success]:
+    rows = tx.rows(sql("failures_successes"), (json.dumps(seqs),))
+    return [
+        Success(handler, destination, tenant, at, failure[0] and FailureCause.of(handler, destination, None, *failure))
+        for handler, destination, tenant, at, *failure in rows
+    ]
 
 
 def destination_successes(tx: Tx, destinations: Iterable[str]) -> dict[str, tuple[int | None, int | None]]:
