@@ -12,6 +12,7 @@ from tests.support.wording import mentions
 
 from redrive.config.limits import format_table
 from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_var_name, flag_name, load
+from redrive.config.starter import STARTER
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.limits import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.recovery_rules import RecoveryRules
@@ -585,3 +586,22 @@ def test_malformed_proxy_settings_are_rejected(name: str, value: str, tmp_path: 
     with pytest.raises(ConfigError) as caught:
         load({name: value}, environ={}, cwd=tmp_path)
     assert caught.value.param == name
+
+
+@pytest.mark.parametrize("line", ["slots = 5\n", "[retention]\n"])
+def test_repeated_key_or_table_is_named_as_the_fault(tmp_path: Path, line: str) -> None:
+    (tmp_path / "redrive.toml").write_text(line * 2)
+    with pytest.raises(ConfigError, match="line 2") as caught:
+        load(environ={}, cwd=tmp_path)
+    assert "already set" in str(caught.value.hint)
+
+
+def test_production_checklist_can_be_appended_to_the_starter_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DATABASE_URL", "postgresql://localhost/shop")
+    checklist = (Path(__file__).parents[2] / "docs/operate/production.md").read_text()
+    block = checklist.split("```toml\n")[1].split("```")[0]
+    (tmp_path / "redrive.toml").write_text(STARTER.format(since="2027-01-01T00:00:00+00:00") + block)
+    settings = load(environ={}, cwd=tmp_path)
+    assert (settings.environment, settings.store_error_message) == ("production", True)

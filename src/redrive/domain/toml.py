@@ -18,6 +18,7 @@ _STRING_OR_COMMENT: Final = re.compile(
     re.DOTALL,
 )
 _UNQUOTED_STAR: Final = re.compile(r"^[ \t]*+\[limits\.[\w. -]*+\*", re.MULTILINE)
+_REPEATED_KEY_ERRORS: Final = ("Cannot overwrite a value", "Cannot declare")
 _BRACKET_OR_DOTTED_KEY: Final = re.compile(r"[\[\]{}]|(?:\.[ \t]*+[\w-]++[ \t]*+){2,}+")
 
 
@@ -30,6 +31,8 @@ def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict
         if _UNQUOTED_STAR.search(text):
             example = '[limits.tenant."*"]'
         hint = f"check that line for stray or invisible characters, and for missing quotes, as in {example}"
+        if str(error).startswith(_REPEATED_KEY_ERRORS):
+            hint = "that line's key or table is already set earlier in the file; merge the two into one"
         raise InvalidInput(f"{filename} is not valid TOML: {error}", hint=hint) from None
 
 
