@@ -120,6 +120,7 @@ class _Assessment:
         allowances = [(cause, self._trial_deliveries(cause)) for cause in self._causes[group]]
         if group.is_due:
             allowances += self._tokens(group)
+        allowances = [(cause, allowance) for cause, allowance in allowances if not self._reveals_other_work(cause)]
         free = {_key(cause): allowance - self._used[_key(cause)] for cause, allowance in allowances}
         ready = min([group.size, *free.values()]) if group.is_due else 0
         for cause, _ in allowances:
@@ -129,6 +130,11 @@ class _Assessment:
         if group.condition in (WaitCondition.LATER, WaitCondition.BLOCKED):
             self._count(group.condition, group, group.size)
         return ready
+
+    def _reveals_other_work(self, cause: Cause) -> bool:
+        """Return whether a cause is a limit that work outside the actor's access can use up."""
+        is_shared = cause.scope.tenant is None or not self._sees_all_types
+        return self._is_confined and is_shared and cause.code in _LIMITS
 
     def _count(self, key: object, example: Cause | BacklogGroup, count: int) -> None:
         self._examples.setdefault(key, example)
