@@ -92,7 +92,12 @@ class Overview:
     def _read[T](self, query: Callable[[Tx, int], T]) -> T:
         """Run a query in one snapshot, with the ledger's time."""
         estimate = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: query(tx, ledger_now(tx, estimate)))
+
+        def read(tx: Tx) -> T:
+            tx = with_cached_reads(tx)  # every part then gets the same time, and can share the others' queries
+            return query(tx, ledger_now(tx, estimate))
+
+        return self._ledger.read_sync(read)
 
     def system_summary(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
         """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
@@ -206,7 +211,7 @@ class _Snapshot:
     """The backlog, workers, pauses and blockers of one tenant or of all, as one transaction sees them."""
 
     def __init__(self, tx: Tx, now: int, tenant: str | None) -> None:
-        self.tx, self.now, self.tenant = with_cached_reads(tx), now, tenant
+        self.tx, self.now, self.tenant = tx, now, tenant
         self._workload = self._global_workload() if tenant is None else self._tenant_workload()
 
     def brief(self) -> SystemSummary:
