@@ -13,5 +13,5 @@ def check_sensitive_schedules(ledger: Ledger) -> Iterator[CheckResult]:
         yield warning(
             "schedules",
             f"{handler} is sensitive, so tenants' schedules that store its payload unencrypted do not run: {count:,}",
-            "set each again without a payload, or delete it; redrive schedule list shows them",
+            "set each again without a payload, or delete it; to find them, run: redrive schedule list",
         )
