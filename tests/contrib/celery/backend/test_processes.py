@@ -233,6 +233,7 @@ def test_terminated_task_gets_its_signal(shop: Any) -> None:
 
 
 @pytest.mark.full_except("postgres")
+@pytest.mark.critical
 def test_errback_of_a_chord_or_crash_cannot_wait_for_a_task(shop: Any) -> None:
     shop.crash.apply_async(link_error=shop.impatient.s())
     chord([shop.crash.s()], app=shop.celery)(shop.pid.si().on_error(shop.impatient.s()))

@@ -96,6 +96,7 @@ def test_every_waiting_job_of_a_reused_id_is_revoked(rig):
 
 
 @pytest.mark.parametrize("rig", [pytest.param("postgres", marks=pytest.mark.postgres)], indirect=True)
+@pytest.mark.critical
 def test_job_that_is_sent_while_revoke_waits_for_a_lock_is_revoked(rig, monkeypatch):
     _, body, _ = define_tasks(rig)
     result, lock, late = body.delay(1), celery_cancellations.lock_deliveries, [2]
