@@ -55,7 +55,7 @@ class View(NamedTuple):
 
 
 VIEWS: Final = {
-    "overview": View("/"),
+    "overview": View("/", ".alerts > li"),  # open alerts precede the failures
     "overview-quiet": View("/?tenant=tenant-02", ".figs > div"),
     "failures": View("/failures"),
     "failures-no-match": View("/failures?handler=report", NO_DATA),

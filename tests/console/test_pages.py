@@ -853,7 +853,7 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(testbed: Console
     ops = testbed.browser("ops", Role.OPERATOR)
     press(ops, ops.get(f"/destinations/{bank}").text, "Pause bank", reason="moving")
     pause = page_text(ops, "/pauses")
-    assert mentions(pause, "until resumed", "moving", "still expire")
+    assert mentions(pause, "until resumed", "moving", "max_age", "still expire")
     assert "1 Blocked by a pause Resume" in page_text(ops, "/redrives/new")
     dead = page_text(ops, f"/deliveries/{testbed.app.operations.dead_letters().items[0].delivery}")
     assert mentions(dead, "retryable", "http_5xx", "503", "12.5 ms")

@@ -30,7 +30,8 @@ CASES = [
 def kill_worker(url, point, acks_late):
     settings = {"WORKFLOWS_URL": url, "ACKS_LATE": str(acks_late), "REDRIVE_APP": "tests.support.celery_workflows:app"}
     lease = ("--lease", "3s") if point in OF_REAPER else ()  # a new worker reaps only after part of a lease
-    process = spawn("worker", *lease, cwd=ROOT, REDRIVE_FAILPOINT=f"{point}:1", **settings)
+    only_first = ("--handler", "first")  # or the worker could also be killed with the lease of the next job
+    process = spawn("worker", *lease, *only_first, cwd=ROOT, REDRIVE_FAILPOINT=f"{point}:1", **settings)
     try:
         _, errors = process.communicate(timeout=DEADLINE_S)
     finally:
