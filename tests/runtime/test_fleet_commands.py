@@ -171,7 +171,7 @@ def test_burst_worker_stopped_by_a_signal_reports_no_next_due_time(tmp_path: Pat
         (("--burst", "--until-idle"), "cannot be combined"),
         (("--linger", "3s"), "requires --burst"),
         (("--burst", "--linger", "soon"), "linger"),
-        (("--burst", "list"), "not accept --burst"),
+        (("--burst", "list"), "No such option: --burst"),
         (("lst",), "No such command 'lst'"),
     ],
 )

@@ -65,7 +65,7 @@ def test_worker_waits_for_a_timed_out_handler_that_returns_within_the_shutdown_t
     def slow(context: Context, payload: Any) -> None:
         if context.attempt == 1:
             clock.advance(1)
-            until(lambda: exit_checks and exit_checks[-1]._slots.stuck.entries)
+            until(lambda: exit_checks and exit_checks[-1].slots.stuck.entries)
             exit_checks.clear()
             until(lambda: len(exit_checks) >= 2)  # the worker knows that it is stuck, and stays
 

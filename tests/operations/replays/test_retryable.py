@@ -73,7 +73,7 @@ def test_only_exceptions_that_the_policy_retries_are_included(rig: ConsoleRig) -
     app.plans.approve(plan.id, reason="checked", actor=Actor("bob", Role.APPROVER), digest=preview.replay.digest)
     entries = app.audit.list(AuditFilter(target=plan.id)).items
     assert [entry.as_dict()["after"]["retryable"] for entry in entries] == [3, 3]
-    app.cancel(key="settled", dead=True, reason="done by hand")
+    app.cancel(key="settled", tenant="acme", dead=True, reason="done by hand")
     app.releases.start(plan.id)
     finish(rig)
     assert sorted(effects) == ["bug", "listed"]

@@ -182,10 +182,10 @@ def test_uncommitted_extension_saves_a_claimed_batch(app: Redrive, swept: Swept,
 def test_extension_that_loses_the_race_with_expiry_is_refused(app: Redrive, monkeypatch: Any) -> None:
     erase, extensions = Eraser.expire, []
 
-    def extend_during_erasure(eraser: Eraser, db: Any, header: Any, **changes: Any) -> Any:
+    def extend_during_erasure(eraser: Eraser, db: Any, header: Any, is_paused: Any) -> Any:
         extensions.append(pool.submit(app.sweeps.extend, SWEEP, until=LATER, tenant=header.tenant, reason="review"))
         until(lambda: extensions[-1].done() or db.scalar(WAITERS))
-        return erase(eraser, db, header, **changes)
+        return erase(eraser, db, header, is_paused)
 
     monkeypatch.setattr(Eraser, "expire", extend_during_erasure)
     with ThreadPoolExecutor(2) as pool:
