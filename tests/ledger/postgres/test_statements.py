@@ -256,8 +256,7 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "due_in_flows": ([False, json.dumps([[7, 0, 0, 7]]), NOW, 100, 100], {FAIR, PARKED}),
     "due_isolated": ([NOW, 100], {"delivery_state_solo", "delivery_pkey", "job_options_pkey"}),
     "count_newest": ([100], {"delivery_state_pkey"}),
-    "metrics_held": ([100], {HELD}),
-    "metrics_live": ([100], {ENDS, "pg_class_oid_index"}),
+    "metrics_live": ([100], {ENDS, HELD, "pg_class_oid_index"}),
     "metrics_longest_waits": (
         [NOW, "{7}", 100, 10],
         {FAIR, PARKED, ASLEEP, "delivery_state_solo", "delivery_pkey", "destination_pkey", "gate_pkey"},

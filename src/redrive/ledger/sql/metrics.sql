@@ -32,12 +32,13 @@ ORDER BY c.counter COLLATE "C", c.handler COLLATE "C", c.destination COLLATE "C"
 -- name: metrics_live (postgres)
 -- Count waiting and leased deliveries. Above the cap, use the server's estimate of the index size. The totals of
 -- deliveries enqueued and dead letters created follow. They come from server statistics, so they include rolled-back
--- inserts, and reset after a server crash. $1 cap
+-- inserts, and reset after a server crash. Last is the number of held deliveries, up to the cap. $1 cap
 SELECT CASE WHEN counted < $1::bigint THEN counted
             ELSE greatest(counted, (SELECT reltuples::bigint FROM pg_class
                                     WHERE oid = '{schema}.delivery_state_ends'::regclass)) END,
        pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint,
-       pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
+       pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint,
+       (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint) AS held)
 FROM (
   SELECT count(*) AS counted FROM (
     SELECT 1 FROM {schema}.delivery_state WHERE disposition <= 1
@@ -48,16 +49,11 @@ FROM (
 -- name: metrics_live (sqlite)
 -- Seqs have no gaps. Dead letters need a counter, because SQLite reuses the highest row numbers after a purge.
 SELECT count(*), (SELECT coalesce(max(seq), 0) FROM identity),
-       (SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths')
+       (SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths'),
+       (SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 LIMIT ?1))
 FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_deadline WHERE disposition <= 1 LIMIT ?1
 )
-
--- name: metrics_held
--- Count held deliveries, up to a cap. $1 cap
-SELECT count(*) FROM (
-  SELECT 1 FROM {schema}.delivery_state /* INDEXED BY delivery_state_held */ WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint
-) AS held
 
 -- name: metrics_letters (postgres)
 -- Count open dead letters (estimated above the cap), and find the oldest by a loose index scan over tenants.

@@ -92,13 +92,13 @@ def read(tx: Tx, estimate: int) -> Gauges:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
     worker_slots = tuple(worker.slots for worker in live_workers(tx, now))
-    live, created, deaths = tx.rows(sql("metrics_live"), (cap,))[0]
+    live, created, deaths, held = tx.rows(sql("metrics_live"), (cap,))[0]
     snapshot = Gauges(
         now_at=now,
         environment=environment,
         schema_version=schema,
         live=live,
-        held=tx.rows(sql("metrics_held"), (cap,))[0][0],
+        held=held,
         dead_letters=dead_letters,
         oldest_dead_us=0 if oldest_dead_at is None else max(0, now - oldest_dead_at),
         workers=worker_slots,
