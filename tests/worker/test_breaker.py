@@ -318,7 +318,7 @@ def test_429_postpones_unsent_requests_to_destinations_that_share_the_credential
     send = Sender.send
 
     async def slow_send(sender: Sender, request: Any) -> Any:
-        path = request._wire.split(b" ")[1]
+        path = request.wire.split(b" ")[1]
         if path == b"/b" and not throttled.is_set():
             await asyncio.Event().wait()  # connecting, until the worker requeues the delivery
         observation = await send(sender, request)
