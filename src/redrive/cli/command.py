@@ -346,7 +346,7 @@ def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
 
     exc.message, exc.hint = with_flags(exc.message), exc.hint and with_flags(exc.hint)
     name = exc.param or ""
-    flag = f"--{name.replace('_', '-')}"
+    flag = flags[name] if name in flags and _was_passed(ctx, name) else f"--{name.replace('_', '-')}"
     typed_flags = {option for param in ctx.command.params if _was_passed(ctx, param.name) for option in param.opts}
     if flag in typed_flags and exc.message.startswith(f"{name} "):
         exc.message = flag + exc.message.removeprefix(name)

@@ -118,7 +118,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
         (["--handler", "mail", "--weight", "2"], "weight can", "--tenant"),
         (["--all", "--max-waiting", "2"], "queue depth", "--tenant"),
         (["--credential", "c", "--max-waiting", "2"], "queue depth", "--tenant"),
-        (["--tenant", "a", "--max-waiting", "2", "--when-full", "drop"], "refuse, flag", None),
+        (["--tenant", "a", "--max-waiting", "2", "--when-full", "drop"], "refuse or flag", None),
         (["--tenant", "a", "--when-full", "flag"], "requires max_waiting", "max_waiting"),
         (["--tenant", "", "--rate", "1/s"], "tenant must not be empty", None),
         (["--tenant", "a", "--rate", "1/s", "--reason", " "], "reason is required", None),
