@@ -493,6 +493,8 @@ class _CrossedPlanter(Planter):
         if work.is_scheduled:
             scopes += [(f"schedule pause {work.group} --tenant {tenant}", tenant, f"schedule {work.group}")] * 2
         line, tenant, name = self._rng.choice(scopes)
+        if line.startswith("pause"):  # only work that ages gets a notice of its own, beside the digest
+            line += " --age run"
         self._hold(work, self._waiting_jobs(work, 3 * HOUR), f"{line} --reason forgotten", tenant, name, self._start)
         if line.startswith("schedule"):
             self._faults[-1] = self._faults[-1]._replace(kind="paused schedule")
