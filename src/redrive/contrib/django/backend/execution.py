@@ -59,13 +59,13 @@ class QueueHandler:
     def __call__(self, context: Context, payload: object) -> object:
         """Run a Django task and send its signals. A return after the timeout is not signalled as a success."""
         deadline = time.monotonic() + (AppInternals(app).job_handlers[context.handler].timeout_s or math.inf)
-        payload, given = self._select_arguments(context, payload)
+        payload, decoded = self._select_arguments(context, payload)
         result = self._load_task(context, payload)
         if inspect.iscoroutinefunction(result.task.func):
-            return self._finish_async(context, result, self._call_async(result, given), deadline)
+            return self._finish_async(context, result, self._call_async(result, decoded), deadline)
         self._signal_start(result)
         try:
-            value = _call(result, given)
+            value = _call(result, decoded)
         except NoOpInCalledTask:
             raise
         except NoOp:
@@ -91,9 +91,9 @@ class QueueHandler:
         """Return the payload that describes the call, and the keyword arguments that no payload can have."""
         return payload, {}
 
-    async def _call_async(self, result: TaskResult, given: Mapping[str, Any]) -> object:
+    async def _call_async(self, result: TaskResult, decoded: Mapping[str, Any]) -> object:
         await sync_to_async(self._signal_start)(result)  # in the thread that runs the task's queries
-        return await _call(result, given)
+        return await _call(result, decoded)
 
     async def _finish_async(
         self, context: Context, result: TaskResult, awaitable: Awaitable[object], deadline: float
@@ -176,8 +176,8 @@ class TaskHandler(QueueHandler):
         if (failure := context._failure) is None:
             return payload, {}
         failed = getattr(AppInternals(app).job_handlers.get(failure.task), "arguments", None)
-        stored, given = DjangoParameters(self.task).select(failure, {} if failed is None else failed.defaults())
-        return StoredCall(self.task.module_path, kwargs=stored, priority=self.task.priority).as_payload(), given
+        stored, decoded = DjangoParameters(self.task).select(failure, {} if failed is None else failed.defaults())
+        return StoredCall(self.task.module_path, kwargs=stored, priority=self.task.priority).as_payload(), decoded
 
 
 def _leave_to_other_application(context: Context, call: StoredCall, alias: str) -> None:
@@ -194,6 +194,6 @@ def _leave_to_other_application(context: Context, call: StoredCall, alias: str) 
         leave_to(lambda other: other.owns_any([task_handler]))
 
 
-def _call(result: TaskResult, given: Mapping[str, Any]) -> Any:
+def _call(result: TaskResult, decoded: Mapping[str, Any]) -> Any:
     context_args = [TaskContext(task_result=result)] if result.task.takes_context else []
-    return result.task.func(*context_args, *result.args, **result.kwargs, **given)
+    return result.task.func(*context_args, *result.args, **result.kwargs, **decoded)

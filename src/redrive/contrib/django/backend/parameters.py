@@ -20,7 +20,7 @@ class CallbackArguments(NamedTuple):
 
     stored: dict[str, Any]
     """The failed job's JSON values."""
-    given: dict[str, Any]
+    decoded: dict[str, Any]
     """The failure and the failed task's defaults. A ``TaskResult`` cannot have them, because they are not JSON."""
 
 
@@ -52,16 +52,16 @@ class DjangoParameters:
 
     def select(self, failure: Failure, defaults: Mapping[str, Any]) -> CallbackArguments:
         """Return the arguments that this failure callback declares. ``defaults`` are those of the failed task."""
-        arguments, given = {}, {}
+        arguments, decoded = {}, {}
         if isinstance(failure.arguments, dict):
             arguments = split_tags(failure.arguments)[0]
             failure = replace(failure, arguments=arguments)
-            given = {name: defaults[name] for name in (defaults.keys() & self._parameters.keys()) - arguments.keys()}
-        given |= {name: failure for name, p in self._parameters.items() if _is_failure(self._task.func, p)}
+            decoded = {name: defaults[name] for name in (defaults.keys() & self._parameters.keys()) - arguments.keys()}
+        decoded |= {name: failure for name, p in self._parameters.items() if _is_failure(self._task.func, p)}
         # A keyword cannot fill *args, which a typed task stores as "*" and a Django task under the parameter's name.
-        skipped = {*given, "*", *(name for name, p in self._parameters.items() if p.kind is p.VAR_POSITIONAL)}
+        skipped = {*decoded, "*", *(name for name, p in self._parameters.items() if p.kind is p.VAR_POSITIONAL)}
         stored = {name: value for name, value in arguments.items() if self.may_have(name) and name not in skipped}
-        return CallbackArguments(stored, given)
+        return CallbackArguments(stored, decoded)
 
 
 def _is_failure(function: Callable[..., Any], parameter: Parameter) -> bool:
