@@ -236,10 +236,33 @@ def test_apparent_reference_to_held_rows_must_be_declared_or_dismissed(
     swept: Swept, column: str, answer: dict[str, Any], kept: list[int]
 ) -> None:
     events = make_sites(swept, column)
-    refuse_events(swept, f"event.{column} looks like a reference", events=events, sites=SITES)
+    refuse_events(swept, f"event.{column} may be a reference", events=events, sites=SITES)
     with swept.app(events=events | answer, sites=SITES) as app:
         run_sweep(app, "events")
     assert swept.notes("event") == kept
+
+
+@pytest.mark.parametrize(
+    ("answer", "kept"),
+    [({"references": ["event.origin_id -> site"]}, [1]), ({"not_references": ["event.origin_id"]}, [])],
+)
+def test_reference_that_is_named_after_no_table_must_be_declared_or_dismissed(
+    swept: Swept, answer: dict[str, Any], kept: list[int]
+) -> None:
+    events = make_sites(swept, "origin_id") | {"tenant": False}
+    refuse_events(swept, "event.origin_id may be a reference to site", events=events, sites=SITES)
+    with swept.app(events=events | answer, sites=SITES) as app:
+        run_sweep(app, "events")
+    assert swept.notes("event") == kept
+
+
+def test_identifiers_that_cannot_lead_to_held_rows_need_no_declaration(swept: Swept) -> None:
+    events = make_sites(swept, "event_id") | {"tenant": False}
+    swept.do("ALTER TABLE event ADD stripe_id TEXT", "ALTER TABLE site ADD plan_id INTEGER")
+    with swept.app(events=events, sites=SITES) as app:
+        run_sweep(app, "events")
+        run_sweep(app, "sites")
+    assert swept.notes("event") == []
 
 
 @on_sqlite

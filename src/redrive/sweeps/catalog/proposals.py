@@ -31,6 +31,8 @@ class _Neighbourhood(NamedTuple):
     """The tables and columns that are named after each table."""
     parents: dict[str, list[tuple[str, str]]]
     """Each table's columns that are named after a table, with that table."""
+    unmatched: dict[str, list[str]]
+    """Each table's columns that are named like a reference, but after no table, as ``author_id`` is."""
 
 
 class ReferenceProposals:
@@ -51,6 +53,12 @@ class ReferenceProposals:
         whole = self._catalog.whole_table(table)
         columns = self._neighbourhood(whole).parents.get(whole, ())
         return [link for column, parent in columns if (link := self.link(whole, column, parent))]
+
+    def unmatched(self, table: str, parent: str) -> list[TableLink]:
+        """Return the references to ``parent`` that a table's columns could be, although their names do not show it."""
+        whole = self._catalog.whole_table(table)
+        columns = self._neighbourhood(whole).unmatched.get(whole, ())
+        return [link for column in columns if (link := self.link(whole, column, self._catalog.whole_table(parent)))]
 
     def link(self, table: str, column: str, parent: str) -> TableLink | None:
         """Return a reference to ``parent``, unless the column has another type, or is known or polymorphic."""
@@ -117,13 +125,18 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     tables = {name for name, _ in families if not split_name(name)[1].startswith("redrive_")}
     if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:  # a ledger shares the file
         tables -= migrate.names(migrate.migrations()[-1].version)
-    names, referrers, parents = _TableNames(sorted(tables)), defaultdict(list), defaultdict(list)
+    names, neighbourhood = _TableNames(sorted(tables)), _Neighbourhood(families, {}, {}, {})
     for referrer, column in families:
-        if referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}"):
-            for parent in names.referred_by(referrer, column):
-                referrers[parent].append((referrer, column))
-                parents[referrer].append((column, parent))
-    return _Neighbourhood(families, dict(referrers), dict(parents))
+        match = _REFERENCE_NAME.fullmatch(to_snake_case(column))
+        if not (match and referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}")):
+            continue
+        parents = names.referred_by(referrer, match[1])
+        if parents is None:
+            neighbourhood.unmatched.setdefault(referrer, []).append(column)
+        for parent in parents or ():
+            neighbourhood.referrers.setdefault(parent, []).append((referrer, column))
+            neighbourhood.parents.setdefault(referrer, []).append((column, parent))
+    return neighbourhood
 
 
 class _TableNames:
@@ -137,15 +150,13 @@ class _TableNames:
             for ending in endings:
                 self._by_ending[ending].append(table)
 
-    def referred_by(self, table: str, column: str) -> list[str]:
-        """Return the tables that best match a column's name.
+    def referred_by(self, table: str, stem: str) -> list[str] | None:
+        """Return the tables that best match a column's name without its ``_id``, or None if no table has that name.
 
         ``last_message_id`` means ``last_messages``, or else ``messages``. Each may have a prefix, as ``chat_message``
         has, if no table lacks one. Of several prefixes, the one that ``table`` has too is preferred.
         """
-        if not (match := _REFERENCE_NAME.fullmatch(to_snake_case(column))):
-            return []
-        for position, noun in enumerate(_endings(match[1].split("_"))):
+        for position, noun in enumerate(_endings(stem.split("_"))):
             spellings = sorted(table_spellings(noun))
             tables = [name for spelling in spellings for name in self._by_name.get(spelling, ())]
             if not tables and noun == "parent":
@@ -155,7 +166,7 @@ class _TableNames:
                 tables = [name for name in tables if _words(name)[0] == _words(table)[0]] or tables
             if tables:  # in its own table, event_id is another identifier, whereas parent_event_id is a reference
                 return [name for name in tables if position or name != table]
-        return []
+        return None
 
 
 def _words(table: str) -> list[str]:

@@ -38,12 +38,14 @@ def possible_owners(
 ) -> Iterator[tuple[TableLink, list[str]]]:
     """Yield each undeclared reference that seems to lead from some tables to an owner, with that owner's own owners.
 
-    Such a column is named after a table, or is the tenant column. The policy has not dismissed it.
+    Such a column is named after a table, or is the tenant column, or is named like a reference and could refer to a
+    table with holds. The policy has not dismissed it.
     """
     policy, proposals = graph.policy, ReferenceProposals(catalog)
     peers = applicable_peers(catalog, policy)
     ownership = Ownership(catalog, policy, peers, has_holds=lambda _: False)
     hold_tables = _hold_tables((policy, *peers))
+    held_tables = [name for name in dict(_known_sources(catalog, policy)) if catalog.has_table(name)]
     reached = ownership.with_owners(list(dict.fromkeys(map(catalog.canonical_name, tables))))
     for table in reached:  # grows while it is read
         if any(catalog.overlap(table, name) for name in hold_tables):  # a hold does not belong to the row it names
@@ -52,6 +54,10 @@ def possible_owners(
         if (column := _tenant_column(graph, table)) and all(link.columns != (column,) for link in links):
             tenants = dict.fromkeys(filter(catalog.has_table, tenant_tables(catalog, (policy, *peers))))
             links += filter(None, (proposals.link(catalog.whole_table(table), column, name) for name in tenants))
+        for name in map(catalog.canonical_name, held_tables):
+            # Holds are not followed around a cycle, so a table needs no link to the rows that it owns.
+            if not any(catalog.overlap(table, owner) for owner in ownership.with_owners([name])):
+                links += [link for link in proposals.unmatched(table, name) if link.columns != (column,)]
         for link in proposals.without_answered(links, policy, ownership.declared_references(table, with_set_null=True)):
             if not ownership.is_excluded(link):
                 owners = ownership.with_owners([link.parent])
@@ -74,6 +80,13 @@ def _hold_tables(policies: Iterable[RetentionPolicy]) -> list[str]:
 def declared_sources(policies: Iterable[RetentionPolicy]) -> Iterator[_Source]:
     """Yield each hold source of some policies and their children, with the table that it protects."""
     return ((source.table, source.holds) for policy in policies for source in hold_declarations(policy))
+
+
+def _known_sources(catalog: SchemaCatalog, policy: RetentionPolicy) -> Iterator[_Source]:
+    """Yield the hold sources of a policy's database, whether they are configured or only recorded."""
+    yield from ((source.table, source.holds) for source in applicable_holds(catalog, policy, policy.peers))
+    for record in catalog.stored_records:
+        yield from ((table, holds) for table, holds in declared_sources([record.policy]) if record.has_source(holds))
 
 
 def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Sequence[RetentionPolicy]) -> list[str]:
@@ -181,9 +194,7 @@ def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Sequence[str
 def unlinked_holds(catalog: SchemaCatalog, graph: Graph, links: Mapping[TableLink, list[str]]) -> Iterator[Problem]:
     """Refuse each of the :func:`possible_owners` whose declared holds would reach the rows only through its link."""
     policy, root = graph.policy, graph.root
-    sources = [(source.table, source.holds) for source in applicable_holds(catalog, policy, policy.peers)]
-    for record in catalog.stored_records:
-        sources += [(table, holds) for table, holds in declared_sources([record.policy]) if record.has_source(holds)]
+    sources = list(_known_sources(catalog, policy))
     own, inherited = _identities(catalog, [root]), _identities(catalog, root.owners)
 
     def is_missed(link: TableLink, source: object) -> bool:
@@ -202,12 +213,13 @@ def unlinked_holds(catalog: SchemaCatalog, graph: Graph, links: Mapping[TableLin
         if table := next(held, None):
             column = column_name(link)
             message = (
-                f"{column} looks like a reference to {link.parent}, but is not declared, so {policy.name} could delete"
+                f"{column} may be a reference to {link.parent}, but is not declared, so {policy.name} could delete"
                 f" rows despite the holds on {table}"
             )
             hint = (
-                f'add "{declaration(link)}" to references; if it is no reference, add "{column}" to not_references in'
-                f" {policy.name}, or to not_owned_by if those holds must not keep its rows"
+                f'if it is, add "{declaration(link)}" to references, or name the table that it refers to instead; if it'
+                f' is no reference, add "{column}" to not_references in {policy.name}, or to not_owned_by if those'
+                " holds must not keep its rows"
             )
             yield True, message, hint
 
