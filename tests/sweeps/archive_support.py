@@ -95,7 +95,7 @@ def tables_showing(url: str, text: str) -> list[str]:
         for (table,) in tables:
             with suppress(psycopg.errors.InsufficientPrivilege):
                 showing += [table] if db.execute(query.format(table), [text]).rowcount else []
-        return showing
+        return sorted(showing)
 
 
 def contents(swept: Swept) -> dict[str, Counter[str]]:
