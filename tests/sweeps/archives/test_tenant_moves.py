@@ -112,6 +112,30 @@ def test_flag_on_the_surviving_tenant_protects_a_merged_archive(
         assert expire(swept, app, sweep) == []
 
 
+@pytest.mark.parametrize("held", [ACME, NEW_NAME])
+@pytest.mark.parametrize("is_moved", [False, True], ids=["default", "moved"])
+def test_archive_with_a_live_owner_stays_only_while_a_hold_is_open(swept: Swept, is_moved: bool, held: str) -> None:
+    columns = f"id INTEGER PRIMARY KEY, tenant VARCHAR(40) NOT NULL, at {swept.time} NOT NULL"
+    swept.do(
+        f"CREATE TABLE ticket ({columns})",
+        f"CREATE TABLE note ({columns}, ticket INTEGER REFERENCES ticket)",
+        "CREATE TABLE hold (id INTEGER PRIMARY KEY, tenant VARCHAR(40), ticket INTEGER)",
+        f"INSERT INTO ticket VALUES (5, '{ACME}', '2999-01-01'), (6, '{ACME}', '2999-01-01')",
+        f"INSERT INTO note VALUES (1, '{ACME}', '2020-01-01', 5), (2, '{ACME}', '2020-01-01', 6)",
+    )
+    tickets = {**POLICY, "table": "ticket", "holds": {"table": "hold", "tenant": "tenant", "object": "ticket"}}
+    with swept.app(notes={**ARCHIVED, "holds": False, "permanent_tenants": is_moved}, tickets=tickets) as app:
+        sweep = run_sweep(app)
+        if is_moved:
+            swept.do(f"UPDATE ticket SET tenant = '{NEW_NAME}'")
+            rename(swept, app)
+        swept.do(f"INSERT INTO hold VALUES (1, '{held}', 5)")
+        assert expire(swept, app, sweep) == [NEW_NAME if is_moved else ACME]
+        assert [record["row"]["id"] for record in app.sweeps.export(sweep)] == [1]
+        swept.do("DELETE FROM hold")
+        assert expire(swept, app, sweep) == []
+
+
 def test_hold_on_a_child_reads_the_new_name_in_its_own_tenant_column(swept: Swept) -> None:
     create(swept)
     add_lines(swept, 1, columns=f", at {swept.time} DEFAULT '2020-01-01', tenant VARCHAR(40) DEFAULT '{ACME}'")

@@ -177,6 +177,6 @@ def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Pat
         publisher.do("INSERT INTO note VALUES (3, 'acme', now())")
         until(lambda: subscriber.notes() == [1, 3] and subscriber.count("redrive_receipt"))
         until(lambda: subscriber.count("redrive_guard") == 2 * publisher.count("redrive_guard"))
-        until(lambda: subscriber.count("redrive_archive_row") == 2)  # the deleted note, and the held one's key
+        until(lambda: subscriber.count("redrive_archive_row") == 1)
         for database in (publisher, subscriber):
             database.engine.dispose()

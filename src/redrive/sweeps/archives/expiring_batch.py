@@ -195,7 +195,8 @@ class ExpiringBatch:
             moved = self._with_tenant_parameter(relation) if self._linked_tenants else relation
             for tenant, records in by_tenant.items() if len(by_tenant) > 1 else ():
                 parameters = self._parameters_for(tenant)
-                tests = [*self._hold_tests(moved), *self._tenant_row_tests(moved)]
+                rows = moved if tenant == self.header.tenant else _with_owners_of_any_tenant(moved)
+                tests = [*self._hold_tests(rows), *self._tenant_row_tests(moved)]
                 held.update(*(records & self._records(moved, test, parameters) for test in tests))
         return held
 
@@ -220,7 +221,8 @@ class ExpiringBatch:
         node, column = relation.node, tenant_column_name(self._resolved.declared, relation.node)
         protections = [replace(protection, tenant=None) for protection in node.protections]
         unknown = relation.unreadable | ({column} if column else set())
-        yield from self._hold_tests(relation._replace(node=replace(node, protections=protections), unreadable=unknown))
+        relation = relation._replace(node=replace(node, protections=protections), unreadable=unknown)
+        yield from self._hold_tests(_with_owners_of_any_tenant(relation))
         for owner in filter(self._graph.is_whole_tenant, node.owners):
             rows = self._graph.table(owner.table).alias()
             flags = (protection for protection in owner.protections if isinstance(protection.holds, RowHold))
@@ -405,3 +407,16 @@ def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:
     """Return a test of whether an archived row's batch satisfies ``test``."""
     batches = sa.exists().where(ARCHIVE.c.id == ARCHIVE_PART.c.archive, test).correlate_except(ARCHIVE, ARCHIVE_PART)
     return lambda row: batches.where(ARCHIVE_PART.c.id == row.c[PART_ID])
+
+
+def _with_owners_of_any_tenant(relation: _Relation) -> _Relation:
+    """Return the rows without the rule that another tenant's owner counts as held.
+
+    The rule applies to the batch's own tenant. Under any other key, it would keep each row that has an owner forever.
+    """
+
+    def without_rule(protection: Protection) -> Protection:
+        return replace(protection, tenant=None, same_tenant=None) if protection.same_tenant else protection
+
+    owners = [replace(owner, protections=tuple(map(without_rule, owner.protections))) for owner in relation.node.owners]
+    return relation._replace(node=replace(relation.node, owners=owners))
