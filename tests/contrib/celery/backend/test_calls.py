@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import pytest
-from celery import group, shared_task, signals
+from celery import _state, group, shared_task, signals
 from celery.exceptions import Ignore, Reject, TaskRevokedError
 
 from redrive import ResultUnavailable
@@ -199,6 +199,8 @@ def test_worker_finds_the_tasks_that_celery_imports_later(rig, tmp_path, monkeyp
     monkeypatch.syspath_prepend(tmp_path)
     rig.celery.set_current()
     rig.celery.autodiscover_tasks(["late_shop"])
+    # Otherwise every Celery application of a later test would have the shared task.
+    monkeypatch.setattr(_state, "_on_app_finalizers", set(_state._on_app_finalizers))
 
     @shared_task(name="bridge.shared")
     def shared():
