@@ -28,7 +28,16 @@ from redrive.domain import identity, values
 from redrive.domain.envelope import payload_hash
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.payload import canonical_json
-from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, OnUnknown, Policy, ResolvedPolicy, policy_table
+from redrive.domain.policy import (
+    DURATION_FIELDS,
+    JOBS,
+    WEBHOOKS,
+    Jitter,
+    OnUnknown,
+    Policy,
+    ResolvedPolicy,
+    policy_table,
+)
 from redrive.errors import InvalidInput
 
 
@@ -339,14 +348,18 @@ def random_policy(rng: random.Random) -> ResolvedPolicy:
     )
 
 
+def policy_json(policy: ResolvedPolicy) -> str:
+    """Write durations in seconds. Before PostgreSQL 15, each number in an interval must fit in 32 bits."""
+    durations = {name: f"{getattr(policy, name) / 10**6:.6f} seconds" for name in DURATION_FIELDS}
+    return json.dumps(policy_table(policy) | durations)
+
+
 @pytest.mark.promise("sql-bad-input")
 def test_sql_retry_policy_parsing_matches_python(sql: Sql) -> None:
     rng = random.Random(6)
     policies = [JOBS, WEBHOOKS, *(random_policy(rng) for _ in range(300))]
     policies = [*policies, full_policy(count_throttled=True)]
-    sql_policies = select_each(
-        sql, "to_json(@policy_of(v::json, NULL, 'job', ''))", [json.dumps(policy_table(p)) for p in policies]
-    )
+    sql_policies = select_each(sql, "to_json(@policy_of(v::json, NULL, 'job', ''))", [policy_json(p) for p in policies])
     assert sql_policies == [
         {"spec": p.spec(), "version": p.version, "max_attempts": p.max_attempts, "max_age": p.max_age} for p in policies
     ]

@@ -392,8 +392,9 @@ def test_worker_statements_use_indexes_on_large_tables_without_planner_settings(
     for name in LIVE.keys() - STEADY:
         plan_nodes = explain(conn, statement_text(name), LIVE[name][0], generic=False, with_planner_settings=False)
         assert_no_scan([node for node in plan_nodes if name not in BITMAPS or "Bitmap" not in node["Node Type"]], name)
-        expected = LIVE[name][1] - {"job_options_pkey", "handler_pkey"}  # these tables are too small for an index
-        assert indexes_used(plan_nodes) == expected, f"{name} walks {indexes_used(plan_nodes)}"
+        optional = {"job_options_pkey", "handler_pkey"}  # these tables are so small that a scan costs the same
+        used = indexes_used(plan_nodes)
+        assert LIVE[name][1] - optional <= used <= LIVE[name][1], f"{name} walks {used}"
 
 
 TENANT, DESTINATION, KEY = "delivery_by_tenant", "delivery_by_destination", "delivery_pkey"
