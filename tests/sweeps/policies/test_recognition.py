@@ -174,6 +174,25 @@ def test_draft_offers_a_table_of_held_tenants_whatever_its_name(swept: Swept, is
     assert swept.notes("event") == [1]
 
 
+@pytest.mark.promise("advice-keeps-holds")
+@pytest.mark.full_except("sqlite")
+def test_draft_offers_the_held_tenants_of_an_unrelated_table(swept: Swept) -> None:
+    columns = f"id INTEGER PRIMARY KEY, at {swept.time}, tenant VARCHAR(40) NOT NULL"
+    swept.do(
+        f"CREATE TABLE ticket ({columns})",
+        f"CREATE TABLE event ({columns})",
+        "CREATE TABLE matter (client VARCHAR(40))",
+        "INSERT INTO matter VALUES ('acme')",
+        "INSERT INTO event VALUES (1, '2001-01-01', 'acme'), (2, '2001-01-01', 'zenith')",
+    )
+    tickets = NOTES | {"table": "ticket", "tenant": "tenant", "holds": {"table": "matter", "tenant": "client"}}
+    text = suggest_policy(swept, "event", tickets=tickets)
+    assert "holds" not in parse_options(text)
+    with swept.app(events=parse_options(text.replace("# holds", "holds")) | {"max_share": 1}, tickets=tickets) as app:
+        run_sweep(app, "events")
+    assert swept.notes("event") == [1]
+
+
 @pytest.mark.full_except("sqlite")
 def test_draft_needs_a_decision_if_only_some_rows_inherit_or_its_rows_are_holds(swept: Swept) -> None:
     make_events(swept, "org_id INTEGER NOT NULL REFERENCES org")
