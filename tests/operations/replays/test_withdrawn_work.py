@@ -335,6 +335,19 @@ def test_hold_ends_with_its_release_or_with_an_attempt_that_was_requested_by_id(
 
 
 @pytest.mark.slow
+def test_replacement_that_died_under_an_inherited_hold_is_left_out(rig, monkeypatch):
+    pending = {"key": "sync", "if_pending": "replace", "policy": full_policy(max_age=DAY)}
+    rig.app.pause(rig.enqueue("first", **pending), reason="suspected fraud")
+    replacement = rig.enqueue("second", **pending)
+    rig.harness.pass_time(2 * DAY)
+    with monkeypatch.context() as patch:  # up to 1.0.0rc1, a hold did not stop the age
+        patch.setattr("redrive.ledger.lifecycle.deadlines.uncredited_pause_us", lambda *arguments: 0)
+        rig.harness.reap()
+    assert rig.app.operations.show(replacement).disposition == "dead"
+    assert rig.app.plans.preview(Selection()).left_out == {"was_held": 1}
+
+
+@pytest.mark.slow
 def test_plan_of_an_earlier_release_skips_a_dead_letter_that_was_held(rig, monkeypatch):
     expire_on_hold(rig)
     with monkeypatch.context() as patch:
