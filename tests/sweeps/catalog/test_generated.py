@@ -21,7 +21,7 @@ from tests.sweeps.archive_support import contents
 from tests.sweeps.sweep_model import DUE
 from tests.sweeps.sweep_scenarios import Quirk, Scenario
 
-from redrive import Redrive
+from redrive import ConfigError, Redrive
 
 SEEDS = selected_seeds() or range(60)
 MAX_OTHER_POLICIES = 2
@@ -101,7 +101,13 @@ def sweep_and_restore(swept: Swept, scenario: Scenario, rng: Random) -> Iterator
             scenario.policies[name]["archive"] = "30d"
     with swept.app(**scenario.policies) as app:
         for name in names:
-            sweep = app.sweeps.run(name, DUE).id
+            try:
+                sweep = app.sweeps.run(name, DUE).id
+            except ConfigError as error:
+                if "are not archived" not in str(error):
+                    raise
+                yield name, "needs an archive, because its children have one"
+                continue
             app.run(until_idle=True)
             report = app.sweeps.show(sweep)
             assert report.open == 0
