@@ -7,9 +7,11 @@ import pytest
 from tests.support.cleanup_rig import Shop
 from tests.support.cli_rig import ok, run
 from tests.support.swept_support import Swept
+from tests.support.waiting import until
 from tests.sweeps.archive_support import ARCHIVED, add_lines, add_notes, contents, run_sweep
 
 from redrive import Redrive
+from redrive.sweeps.selection.target import SweptDatabaseError
 from redrive.sweeps.setup.rehearsal import SAMPLE_ROWS, PolicyRehearsal
 
 pytestmark = pytest.mark.slow
@@ -111,6 +113,20 @@ def test_rehearsal_interrupts_a_slow_statement(swept: Swept, monkeypatch: pytest
     add_trigger(swept, "DELETE", f"INSERT INTO line (id) VALUES (old.id + ({count}))")
     rehearsal = rehearse(swept, ARCHIVED | {"triggers": {"reaction": []}})
     assert ("interrupted" if swept.engine.name == "sqlite" else "statement timeout") in errors(rehearsal)
+
+
+def test_check_does_not_blame_the_policy_for_a_lost_connection(
+    swept_postgres: Swept, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def idle_until_disconnected(db: Any, rows: Any) -> None:
+        db.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = '1ms'")
+        until(lambda: db.exec_driver_sql("SELECT false").scalar())
+
+    make_notes(swept_postgres)
+    with swept_postgres.app(notes=ARCHIVED) as app:
+        monkeypatch.setattr("redrive.sweeps.checks.hold_check._find_free_row", idle_until_disconnected)
+        with pytest.raises(SweptDatabaseError):
+            app.sweeps.run("notes")
 
 
 @pytest.mark.critical

@@ -19,7 +19,7 @@ from redrive.sweeps.legal_holds.holds import applies_to, open_holds, refers_to_r
 from redrive.sweeps.policies.policy import Holds, RetentionPolicy, as_tuple
 from redrive.sweeps.policies.scope import Key, Scope
 from redrive.sweeps.selection.rows import Rows, row_key
-from redrive.sweeps.selection.target import is_lock_conflict
+from redrive.sweeps.selection.target import is_transient_error
 
 FAR_FUTURE: Final = 32_503_680_000_000_000
 """The year 3000, by which every row has expired."""
@@ -76,8 +76,8 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy, *, read_only: 
                         inherited = _unmatched_hold_problems(db, rows, owner, source.holds, source)
                         problems += (problem for problem in inherited if problem[0] and problem not in problems)
     except sa.exc.DBAPIError as exc:
-        if is_lock_conflict(exc):
-            raise  # another transaction's lock is not the policy's fault
+        if is_transient_error(exc):
+            raise  # another transaction's lock or a lost connection is not the policy's fault
         hint = "check the role's privileges, the where options, and the types of the compared columns"
         return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
     for holds, protection in () if read_only else sources.items():

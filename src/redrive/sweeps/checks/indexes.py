@@ -19,7 +19,7 @@ from redrive.sweeps.legal_holds.holds import open_holds
 from redrive.sweeps.policies.policy import Holds, as_tuple
 from redrive.sweeps.policies.scope import Scope
 from redrive.sweeps.selection.rows import Asked, Rows
-from redrive.sweeps.selection.target import is_lock_conflict
+from redrive.sweeps.selection.target import is_transient_error
 
 SMALL_TABLE_ROWS: Final = 10_000
 """A table with fewer rows than this needs no index."""
@@ -170,7 +170,7 @@ class _Finder:
         try:
             return self._planner.searches(table, query)
         except sa.exc.DBAPIError as exc:
-            if is_lock_conflict(exc):
+            if is_transient_error(exc):
                 raise
             return None  # for example, ON DELETE SET NULL also updates tables that the role may not read
 
@@ -208,7 +208,7 @@ def _is_small(db: Connection, tables: Sequence[str]) -> bool:
                 sample = sa.select(1).select_from(table_clause(table, {})).limit(SMALL_TABLE_ROWS - total).subquery()
                 total += db.execute(sa.select(sa.func.count()).select_from(sample)).scalar_one()
     except sa.exc.DBAPIError as exc:
-        if is_lock_conflict(exc):
+        if is_transient_error(exc):
             raise
         return False
     return total < SMALL_TABLE_ROWS

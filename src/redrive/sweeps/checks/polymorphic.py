@@ -14,7 +14,7 @@ from redrive.sweeps.database.columns import split_name, table_clause
 from redrive.sweeps.database.identifiers import normalized_id_sql
 from redrive.sweeps.policies.naming import TENANTS, matching_names, singular_stem, to_snake_case
 from redrive.sweeps.selection.rows import Rows
-from redrive.sweeps.selection.target import is_lock_conflict
+from redrive.sweeps.selection.target import is_transient_error
 
 SAMPLE_SIZE: Final = 1000
 """The number of rows whose values are compared with table names."""
@@ -142,7 +142,7 @@ def _sample_text_columns(catalog: SchemaCatalog, table: str) -> dict[str, list[s
         with catalog.db.begin_nested():
             rows = catalog.db.execute(query).all() if names else []
     except sa.exc.DBAPIError as exc:
-        if is_lock_conflict(exc):
+        if is_transient_error(exc):
             raise
         return {}  # the role may not read every column
     samples = {name: sorted({row[number] for row in rows if row[number]}) for number, name in enumerate(names)}

@@ -51,6 +51,7 @@ from redrive.sweeps.selection.target import (
     error_summary,
     is_lock_conflict,
     is_statement_timeout,
+    is_transient_error,
 )
 from redrive.worker.context import Context, LeaseLost
 
@@ -175,7 +176,7 @@ class Cleaner:
                 f"rows of {policy.table} are intact after being {verb}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
-            problem, is_transient = error_summary(exc), is_lock_conflict(exc) or exc.connection_invalidated
+            problem, is_transient = error_summary(exc), is_transient_error(exc)
         else:
             if result is not PartitionResult.DONE:
                 raise NoOp(result)

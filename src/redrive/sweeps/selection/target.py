@@ -476,6 +476,11 @@ def is_lock_conflict(exc: sa.exc.DBAPIError) -> bool:
     return (get_sqlstate(exc) or "")[:2] in ("55", "57", "40")
 
 
+def is_transient_error(exc: sa.exc.DBAPIError) -> bool:
+    """Return whether the error is a lock conflict, a timeout or a lost connection."""
+    return is_lock_conflict(exc) or exc.connection_invalidated
+
+
 def is_statement_timeout(exc: sa.exc.DBAPIError) -> bool:
     """Return whether a statement ran out of time, except while waiting for a row, which the context then names."""
     return get_sqlstate(exc) == "57014" and not re.search(r"user request|CONTEXT: .*\(\d+,\d+\)", str(exc.orig))
