@@ -156,6 +156,11 @@ class CrossedJudge(BusyJudge):
         return is_news and any(mentions(blocker, fault) for blocker in notice["blockers"])
 
     def _is_about_fault(self, at, notice):
+        for fault in self._faults("stalled replay"):
+            # The first job of the canary batch waits for a day, long after the rest of the replay has finished.
+            is_waiting = fault.symptom == "retry later" and at >= fault.start
+            if is_waiting and notice["code"] == "failing" and self._names(notice, fault.subject):
+                return True
         down_at, back_at = self.scenario.receiver_down
         return super()._is_about_fault(at, notice) or (
             back_at <= at < back_at + HOUR
