@@ -80,7 +80,7 @@ def _check_sql(catalog: SchemaCatalog, table: str, option: str, sql: str, contex
         with catalog.db.begin_nested():
             catalog.db.execute(query).all()
     except sa.exc.DBAPIError as exc:
-        if catalog.is_postgres and isinstance(exc, sa.exc.OperationalError):
+        if exc.connection_invalidated or (catalog.is_postgres and isinstance(exc, sa.exc.OperationalError)):
             raise  # a lock timeout or a lost connection is not the policy's fault
         check_row_security(catalog.db, table)
         reason = str(exc.orig).partition("\n")[0]
