@@ -64,7 +64,7 @@ lazy from redrive.webhooks.signature_formats import OutgoingWebhook, SignatureFo
 lazy from redrive.worker.context import Context, LeaseLost, current_context
 lazy from redrive.worker.settings import WorkerSettings
 
-__version__ = "1.0.0rc2"
+__version__ = "1.0.0rc3.dev0"
 """The installed version of redrive."""
 
 __all__ = [

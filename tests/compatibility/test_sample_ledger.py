@@ -16,6 +16,7 @@ from tests.support import stored
 from tests.support.cli_rig import Receiver, receiver
 from tests.support.raw_sql import execute
 
+from redrive import Redrive
 from redrive.receiver import verify
 from redrive.testing import Clock
 
@@ -136,6 +137,15 @@ def finish_workflow(url: str, folder: Path) -> list[str]:
 def test_sample_workflow_is_left_half_finished(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/shop.db"
     assert record.run(record.ROOT, tmp_path, "sample_workflow", url) == "price 20\n"
+    assert finish_workflow(url, tmp_path) == ["price 22", "42 cents"]
+
+
+@pytest.mark.parametrize("version", stored.versions("workflow.sqlite.sql"))
+def test_stored_workflow_finishes_without_repeating_a_task(version: str, url: str, tmp_path: Path) -> None:
+    stored.load(version, url, "workflow")
+    with Redrive(url, name="shop", clock=Clock(datetime(2027, 1, 1, 1, tzinfo=UTC))) as app:
+        app.init()
+        app.declare_original(reason="restored")
     assert finish_workflow(url, tmp_path) == ["price 22", "42 cents"]
 
 
