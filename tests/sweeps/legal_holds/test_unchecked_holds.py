@@ -242,18 +242,17 @@ def test_apparent_reference_to_held_rows_must_be_declared_or_dismissed(
     assert swept.notes("event") == kept
 
 
-@pytest.mark.parametrize(
-    ("answer", "kept"),
-    [({"references": ["event.origin_id -> site"]}, [1]), ({"not_references": ["event.origin_id"]}, [])],
-)
+@pytest.mark.parametrize("column", ["origin_id", "created_by"])
+@pytest.mark.parametrize("is_reference", [True, False])
 def test_reference_that_is_named_after_no_table_must_be_declared_or_dismissed(
-    swept: Swept, answer: dict[str, Any], kept: list[int]
+    swept: Swept, column: str, is_reference: bool
 ) -> None:
-    events = make_sites(swept, "origin_id") | {"tenant": False}
-    refuse_events(swept, "event.origin_id may be a reference to site", events=events, sites=SITES)
+    events = make_sites(swept, column) | {"tenant": False}
+    refuse_events(swept, f"event.{column} may be a reference to site", events=events, sites=SITES)
+    answer = {"references": [f"event.{column} -> site"]} if is_reference else {"not_references": [f"event.{column}"]}
     with swept.app(events=events | answer, sites=SITES) as app:
         run_sweep(app, "events")
-    assert swept.notes("event") == kept
+    assert swept.notes("event") == ([1] if is_reference else [])
 
 
 def test_identifiers_that_cannot_lead_to_held_rows_need_no_declaration(swept: Swept) -> None:

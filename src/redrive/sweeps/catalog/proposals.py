@@ -32,7 +32,7 @@ class _Neighbourhood(NamedTuple):
     parents: dict[str, list[tuple[str, str]]]
     """Each table's columns that are named after a table, with that table."""
     unmatched: dict[str, list[str]]
-    """Each table's columns that are named like a reference, but after no table, as ``author_id`` is."""
+    """Each table's columns that are named like a reference, but after no table: ``author_id`` or ``created_by``."""
 
 
 class ReferenceProposals:
@@ -128,9 +128,10 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     names, neighbourhood = _TableNames(sorted(tables)), _Neighbourhood(families, {}, {}, {})
     for referrer, column in families:
         match = _REFERENCE_NAME.fullmatch(to_snake_case(column))
-        if not (match and referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}")):
+        is_reference = match or to_snake_case(column).endswith("_by")
+        if not (is_reference and referrer in tables and _DECLARABLE_NAME.fullmatch(f"{referrer}.{column}")):
             continue
-        parents = names.referred_by(referrer, match[1])
+        parents = names.referred_by(referrer, match[1]) if match else None
         if parents is None:
             neighbourhood.unmatched.setdefault(referrer, []).append(column)
         for parent in parents or ():
