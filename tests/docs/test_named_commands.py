@@ -23,7 +23,8 @@ TEXTS = (
 
 @pytest.mark.promise("named-commands")
 def test_every_cli_command_mentioned_in_docs_examples_or_messages_exists() -> None:
-    texts = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in TEXTS}
+    paths = [path for path in TEXTS if "node_modules" not in path.parts]
+    texts = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in paths}
     texts["CHANGELOG.md"] = re.split(r"^## \[\d", texts["CHANGELOG.md"], flags=re.MULTILINE)[0]  # the unreleased part
     assert sum(len(COMMAND.findall(text)) for text in texts.values()) > 200
     assert {name: missing for name, text in texts.items() if (missing := unknown_commands(text))} == {}
